@@ -21,6 +21,7 @@ from agent.access.audit import NodeAudit
 from agent.access.audit_states import describe_object
 from agent.access.targets import find_owner
 from agent.core.swarm_status import ManagerPhase
+from agent.kept_logs.keeper import TaskLogKeeper
 from agent.startup.config import DaemonConfig, apply_reload
 from agent.startup.origin import write_origin
 from agent.startup.ownership import RemappedRoot, lock_data_root, write_pid_file
@@ -44,6 +45,7 @@ from skep.api.http.server_tls import ServerTls
 from skep.api.plugins.authorization.chain import PluginGate
 from skep.api.plugins.names import EXEC_ROOT_VARIABLE
 from skep.dashboard.hosted.app import HostedDashboard
+from skep.process.clock import SystemClock
 from skep.process.logs import configure_logging
 from skep.process.malloc import limit_malloc_arenas
 from skep.process.tasks import cancel
@@ -122,7 +124,8 @@ async def _serve(
     await _write_registry_settings(config.settings)
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)
-    engine = await start(live_settings, swarm.view)
+    log_keeper = TaskLogKeeper(live_settings, SystemClock())
+    engine = await start(live_settings, swarm.view, log_keeper)
     await swarm.access.load(engine.records)
     engine.containers.scopes.set_source(swarm.access)
     audit = NodeAudit(
@@ -131,7 +134,7 @@ async def _serve(
     app = _create_app(swarm, engine, audit)
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
-    swarm_env = swarm_wiring.install(swarm, app, engine)
+    swarm_env = swarm_wiring.install(swarm, app, engine, log_keeper)
     app.add_forwarder(  # forwarders run in reverse order of registration
         lambda inner: PluginGate(
             inner, lambda: live_settings.current.authorization_plugins, app.access, swarm.access
@@ -140,9 +143,8 @@ async def _serve(
     engine.plugins.subscribe(partial(_sync_node_description, swarm))
     await resume(swarm_env)
     address_watcher = asyncio.create_task(watch_addresses(swarm_env), name="swarm.addresses")
-    if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
-        await engine.containers.trust.set_swarm_policy(b"")
-        await swarm.access.set_enabled(is_enabled=False)
+    await _forget_former_swarm(swarm, engine, log_keeper)
+    log_retention = asyncio.create_task(log_keeper.run(), name="kept_logs")
     await wait_for_autostart(engine.containers, swarm.membership.wait_for_networks)
     headers = build_default_headers(installed_version())
     server = ApiServer(_add_dashboard(app, swarm), listeners, headers)
@@ -162,6 +164,7 @@ async def _serve(
         await _reload(live_settings, read_config, engine.system, server.tls)
         engine.containers.trust.preload()
         _sync_node_description(swarm)
+        log_keeper.request_trim()
     notify("STOPPING=1")
     if await should_stop_containers(config.settings.exec_root):
         live_settings.current = replace(live_settings.current, live_restore=False)
@@ -169,10 +172,22 @@ async def _serve(
     await metrics_server.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
     await audit.close()
-    await cancel(address_watcher)
+    await cancel(address_watcher, log_retention)
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
+
+
+async def _forget_former_swarm(
+    swarm: swarm_wiring.SwarmWiring, engine: Engine, log_keeper: TaskLogKeeper
+) -> None:
+    """Drop a swarm's policies and logs, in case an operator has removed the swarm's directory."""
+    if swarm.membership.status.in_swarm:
+        return
+    await engine.containers.trust.set_swarm_policy(b"")
+    await swarm.access.set_enabled(is_enabled=False)
+    if not swarm.membership.error:  # a damaged `node.json` may yet be restored
+        await log_keeper.clear()
 
 
 def _sync_node_description(swarm: swarm_wiring.SwarmWiring) -> None:

@@ -10,7 +10,6 @@ from random import SystemRandom
 
 import structlog
 from msgspec.structs import replace
-from starlette.types import ASGIApp
 
 from agent.access.replica import AccessReplica, AccessSync
 from agent.adapters.ca_client import GrpcCaClient
@@ -227,7 +226,7 @@ def _create_step_runner(
 
 def _create_worker(
     engine: Engine,
-    app: ASGIApp,
+    app: Api,
     file: NodeFile,
     certificates: NodeCertificates,
     overlays: OverlaySync,
@@ -245,7 +244,7 @@ def _create_worker(
             credential_files=_create_credential_files(engine.containers),
             sockets=LimitedSockets(settings.current.exec_root / "sockets", app),
             records=TaskDatabase(file.directory / "tasks.db"),
-            logs=EngineLogs(engine.containers),
+            logs=EngineLogs(engine.containers, app.state.kept_logs),
             clock=clock,
             random=random,
             node=lambda: _get_node_info(certificates.node_id),

@@ -33,6 +33,9 @@ from agent.data.sizes import VolumeMeter
 from agent.health.disks import read_space
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
+from agent.kept_logs import routes as kept_log_routes
+from agent.kept_logs.keeper import TaskLogKeeper
+from agent.kept_logs.operations import KeptLogsEnv
 from agent.routes import cluster_restore, cluster_volumes
 from agent.routes import images as image_routes
 from agent.routes import networks as network_routes
@@ -71,6 +74,7 @@ ROUTERS = (
     cluster_restore.router,
     data_routes.router,
     image_routes.router,
+    kept_log_routes.router,
     node_routes.router,
     network_routes.router,
     openapi_routes.router,
@@ -138,7 +142,7 @@ def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
     )
 
 
-def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
+def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKeeper) -> SwarmEnv:
     """Add the swarm's routes to the application; return the environment of their operations."""
     settings = swarm.config.settings
     file = DiskNodeFile(settings.data_root / "swarm")
@@ -158,6 +162,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         swarm.tracker.list_needs,
         partial(asyncio.to_thread, read_space, settings.data_root),
     )
+    app.state.kept_logs = KeptLogsEnv(log_keeper, engine.containers.store.all)
     app.state.volume_meter = VolumeMeter(engine.containers.volumes.disk.usage, clock)
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
@@ -181,6 +186,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
 
     async def remove_tasks(node_id: str) -> None:
         await node_wiring.remove_tasks(engine, node_id)
+        await log_keeper.clear()
         await swarm.access.set_enabled(is_enabled=False)
 
     env = SwarmEnv(

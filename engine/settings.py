@@ -69,6 +69,15 @@ class ImageGcSettings:
     min_free_fraction: float | None = None
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptLogSettings:
+    """How long, and up to which total size, a node keeps the logs of removed tasks."""
+
+    is_enabled: bool = True
+    max_age_ns: int = 7 * 24 * 3600 * 10**9
+    max_size_bytes: int = 1 << 30
+
+
 # Setting `bridge` to "none" disables the default bridge network.
 NO_BRIDGE = "none"
 DEFAULT_BRIDGE = "skep0"
@@ -165,6 +174,7 @@ class Settings:
     max_concurrent_uploads: int = 5
     max_download_attempts: int = 5
     image_gc: ImageGcSettings = ImageGcSettings()
+    kept_logs: KeptLogSettings = KeptLogSettings()
     image_peer_port: int = 2378
     trust_policy: TrustPolicy | None = None
 

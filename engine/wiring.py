@@ -34,7 +34,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.wiring import create_build_env
 from engine.containers.cgroups import get_cgroup_driver
-from engine.containers.env import ContainersEnv
+from engine.containers.env import ContainersEnv, LogKeeper
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
@@ -140,16 +140,21 @@ class Engine:
         await self.resources.aclose()
 
 
-async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) -> Engine:
+async def start(
+    settings: LiveSettings,
+    cluster: ClusterProvider | None = None,
+    log_keeper: LogKeeper | None = None,
+) -> Engine:
     """Start the engine: recover on-disk and kernel state, and adopt running containers.
 
-    `cluster` provides the node's swarm status for `/info` and `/_ping`.
+    `cluster` provides the node's swarm status for `/info` and `/_ping`. `log_keeper` also gets the
+    logs of the containers whose removal a crash has interrupted.
 
     Errors:  Internal if a directory, the records, the bridge or the firewall cannot be set up;
              all resources are released.
     """
     async with AsyncExitStack() as resources:
-        engine = await _create_engine(settings, resources, cluster or NoCluster())
+        engine = await _create_engine(settings, resources, cluster or NoCluster(), log_keeper)
         env = engine.containers
         await load_caches(engine.build)  # first, so that the image GC keeps the cache's layers
         await restore_images(env.images)
@@ -187,7 +192,10 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
 
 
 async def _create_engine(
-    settings: LiveSettings, resources: AsyncExitStack, cluster: ClusterProvider
+    settings: LiveSettings,
+    resources: AsyncExitStack,
+    cluster: ClusterProvider,
+    log_keeper: LogKeeper | None,
 ) -> Engine:
     current = settings.current
     for directory in (current.data_root, current.exec_root):
@@ -211,6 +219,7 @@ async def _create_engine(
     )
     volumes = _create_volumes_env(settings, resources, records, events, clock, plugins)
     containers_env = _create_containers_env(resources, records, store, images, volumes, networks)
+    containers_env = replace(containers_env, log_keeper=log_keeper)
     had_json_logs = (current.data_root / JSON_LOGS_DIRECTORY / JSON_LOGS_MARKER).exists()
     if current.json_log_files or current.docker_paths or had_json_logs:
         await docker_files.set_up(containers_env, resources)

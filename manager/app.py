@@ -25,6 +25,7 @@ from manager.data.restores import routes as volume_restores
 from manager.gateway import routes as gateway
 from manager.identity import routes as identity
 from manager.images.cleanup import routes as images
+from manager.logs import kept_routes as kept_logs
 from manager.logs import routes as logs
 from manager.logs.read import LogsEnv
 from manager.monitoring import routes as health
@@ -76,6 +77,7 @@ ROUTERS = (
     images.router,
     logins.router,
     logs.router,
+    kept_logs.router,
     overview.router,
     providers.router,
     rollouts.router,

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+import msgspec
+
 from protos.skep.v1.logs_pb2 import LogsOptions, LogsPosition
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions, LogPosition
 
 
@@ -18,6 +21,8 @@ def to_wire(options: LogOptions) -> LogsOptions:
         details=options.details,
         since_ns=options.since_ns,
         tail=-1 if options.tail is None else options.tail,
+        until_ns=options.until_ns,
+        search=options.search,
     )
 
 
@@ -31,7 +36,19 @@ def from_wire(message: LogsOptions) -> LogOptions:
         details=message.details,
         since_ns=message.since_ns,
         tail=None if message.tail < 0 else message.tail,
+        until_ns=message.until_ns,
+        search=message.search,
     )
+
+
+def kept_to_wire(selector: KeptLogSelector | None) -> bytes:
+    """Encode a selector of kept logs; None gives no bytes."""
+    return b"" if selector is None else msgspec.json.encode(selector)
+
+
+def kept_from_wire(data: bytes) -> KeptLogSelector | None:
+    """Decode a selector of kept logs."""
+    return msgspec.json.decode(data, type=KeptLogSelector) if data else None
 
 
 def positions_to_wire(positions: Mapping[str, LogPosition]) -> list[LogsPosition]:

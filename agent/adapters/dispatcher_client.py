@@ -37,7 +37,7 @@ from agent.ports.dispatcher import (
 )
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import translate_rpc_errors
-from protos.log_options import from_wire, positions_from_wire, positions_to_wire
+from protos.log_options import from_wire, kept_from_wire, positions_from_wire, positions_to_wire
 from protos.overlay import attachment_from_wire, report_to_wire
 from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
@@ -498,6 +498,7 @@ def _request_from_wire(leader_request: LogsOrder) -> LogSubscriptionMessage | Tu
         tuple(leader_request.task_ids),
         leader_request.close,
         positions_from_wire(leader_request.positions),
+        kept_from_wire(leader_request.kept),
     )
 
 

@@ -2,25 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Collection
+from contextlib import aclosing, closing
+from pathlib import Path
 
+from msgspec.structs import replace
+
+from agent.kept_logs.operations import KeptLogsEnv, read_logs
 from agent.ports.executor import END_OF_BACKLOG, ContainerLogChunk
 from engine.containers.env import ContainersEnv
 from engine.containers.logs import build_details_prefix, check_readable, open_log
+from engine.containers.record import ContainerRecord
+from engine.core.logs.line_filter import FilteredRenderer, LineFilter, TailFinder
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.core.logs.partial_lines import MAX_LINE_BYTES
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions
 
 # Keep blocks small: the leader buffers about one block per task while it merges the logs.
 _BLOCK_BYTES = 16 << 10
+_SEARCH_BLOCK_BYTES = 128 << 10
 
 
 class EngineLogs:
     """Implements `TaskLogReader`."""
 
-    def __init__(self, env: ContainersEnv) -> None:
+    def __init__(self, env: ContainersEnv, kept: KeptLogsEnv) -> None:
         self._env = env
+        self._kept = kept
+
+    def read_kept(
+        self, selector: KeptLogSelector, options: LogOptions, skipped_task_ids: Collection[str]
+    ) -> AsyncGenerator[ContainerLogChunk, None]:
+        """Yield the selected tasks' logs as one log."""
+        return read_logs(self._kept, selector, options, skipped_task_ids)
 
     async def read(
         self, container_id: str, options: LogOptions, context: str
@@ -44,7 +59,13 @@ class EngineLogs:
             block_bytes=_BLOCK_BYTES,
             reports_end=True,
         )
-        renderer = LogRenderer(query)
+        if options.search or options.until_ns:
+            query = replace(query, tail=None, block_bytes=_SEARCH_BLOCK_BYTES)
+            renderer: LogRenderer = FilteredRenderer(
+                query, LineFilter(await self._resolve_tail(record, options))
+            )
+        else:
+            renderer = LogRenderer(query)
         chunks = await open_log(self._env, record, query, follow=options.follow, renderer=renderer)
         # The backlog (the entries written before the request) ends at the end of the log or at the
         # first entry newer than `opened_ns`. The second condition is needed because the reader
@@ -65,3 +86,19 @@ class EngineLogs:
                     yield END_OF_BACKLOG
         if pending:
             yield ContainerLogChunk(pending, renderer.position)
+
+    async def _resolve_tail(self, record: ContainerRecord, options: LogOptions) -> LogOptions:
+        """Replace `tail` by the position of the first of the last matching lines."""
+        if options.tail is None:
+            return options
+        lines, finder = LineFilter(options), TailFinder(options.tail)
+
+        def scan(block: bytes) -> bytes:
+            finder.add(lines.feed(block))
+            return b""
+
+        with closing(await self._env.logs.open(Path(record.log_path), follow=False)) as cursor:
+            while not lines.is_finished and await cursor.read(scan) is not None:
+                pass
+        finder.add(lines.flush())
+        return finder.resolve(options)

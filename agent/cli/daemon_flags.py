@@ -42,7 +42,9 @@ _SHORT_FLAGS = {
 _PROXY_KEYS = ("http-proxy", "https-proxy", "no-proxy")
 # Keys without a flag of the same name: some are too complex for a flag, `proxies` has three
 # flags, and the flag for `host-gateway-ips` is named after the older key `host-gateway-ip`.
-FILE_ONLY_KEYS = frozenset({"auto-unlock", "builder", "image-gc", "proxies", "host-gateway-ips"})
+FILE_ONLY_KEYS = frozenset(
+    {"auto-unlock", "builder", "image-gc", "kept-logs", "proxies", "host-gateway-ips"}
+)
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:

@@ -71,6 +71,16 @@ def classify_space(space: DiskSpace, previous: SpaceLevel) -> tuple[SpaceLevel, 
     return SpaceLevel.FINE, False
 
 
+def compute_shortage(space: DiskSpace) -> tuple[int, int]:
+    """Return the bytes and inodes that a file system lacks to recover from being low."""
+    _, fraction, limit_bytes, limit_inodes = _THRESHOLDS[-1]
+    wanted_bytes = _RECOVERY_FACTOR * min(fraction * space.total_bytes, limit_bytes)
+    wanted_inodes = _RECOVERY_FACTOR * min(fraction * space.total_inodes, limit_inodes)
+    return max(int(wanted_bytes) - space.free_bytes, 0), max(
+        int(wanted_inodes) - space.free_inodes, 0
+    )
+
+
 def find_largest(
     amounts: Mapping[Consumer, int], used: int, *, is_complete: bool
 ) -> Consumer | None:

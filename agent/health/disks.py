@@ -33,6 +33,7 @@ _MAX_FILES_PER_DIRECTORY: Final = 50_000
 _BLOCK_BYTES: Final = 512
 _CONSUMER_BY_DIRECTORY: Final = {
     "containers": Consumer.LOGS,
+    "kept-logs": Consumer.LOGS,
     "roots": Consumer.CONTAINERS,
     "layers": Consumer.IMAGES,
     "images": Consumer.IMAGES,

@@ -27,6 +27,7 @@ from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 from skep.api.types.connections import ConnectionCounts
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.image_cleanup import ImageNeed, NeedQuery
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.api.types.node_health import HealthReport
 from skep.api.types.node_volumes import InventoryReply, InventoryReport
@@ -83,6 +84,7 @@ class LogSubscriptionMessage:
     """Opens or closes a subscription to logs of this node's tasks.
 
     `positions` maps each task id to the position up to which the subscriber has already read.
+    `kept` selects the logs for the entry of `task_ids` that stands for this node's kept logs.
     """
 
     subscription_id: str
@@ -90,6 +92,7 @@ class LogSubscriptionMessage:
     task_ids: tuple[str, ...] = ()
     is_close: bool = False
     positions: Mapping[str, LogPosition] = field(default_factory=dict)
+    kept: KeptLogSelector | None = None
 
 
 class TunnelRequest(Struct, frozen=True):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping, Sequence
 from typing import Final, Protocol
 
 from msgspec import Struct
@@ -11,6 +11,7 @@ from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions, LogPosition
 
 
@@ -174,5 +175,14 @@ class TaskLogReader(Protocol):
         `key=value,...`, and prefixes each line if details are requested.
 
         Errors:  NoSuchContainer; LogsUnreadable if the log driver stores nothing locally.
+        """
+        ...
+
+    def read_kept(
+        self, selector: KeptLogSelector, options: LogOptions, skipped_task_ids: Collection[str]
+    ) -> AsyncGenerator[ContainerLogChunk, None]:
+        """Yield the selected tasks' logs as one log, in frames with timestamps and details.
+
+        This covers kept logs and containers alike, and never follows. Errors: Internal.
         """
         ...

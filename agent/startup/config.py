@@ -40,6 +40,7 @@ RELOADABLE = (
     "builder",
     "debug",
     "image_gc",
+    "kept_logs",
     "labels",
     "live_restore",
     "shutdown_timeout_s",

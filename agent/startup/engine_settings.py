@@ -16,6 +16,7 @@ from msgspec import UNSET
 from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import to_builder_settings
 from agent.startup.image_gc_options import to_image_gc_settings
+from agent.startup.kept_log_options import to_kept_log_settings
 from agent.startup.options import DaemonOptions
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_options import check_log_config
@@ -146,6 +147,7 @@ def _read_trust_policy(path: str) -> TrustPolicy:
 _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "builder": ("", to_builder_settings),
     "image_gc": ("", to_image_gc_settings),
+    "kept_logs": ("", to_kept_log_settings),
     "data_root": ("", _parse_absolute_path),
     "exec_root": ("", _parse_absolute_path),
     "exec_opts": ("cgroup_driver", _parse_cgroup_driver),

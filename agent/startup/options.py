@@ -7,6 +7,7 @@ from msgspec import UNSET, UnsetType
 
 from agent.startup.builder_options import BuilderOption
 from agent.startup.image_gc_options import ImageGcOption
+from agent.startup.kept_log_options import KeptLogsOption
 from skep.api.auto_unlock import AutoUnlockSettings
 from skep.api.types.containers import Ulimit
 
@@ -122,6 +123,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     max_concurrent_uploads: int | UnsetType = UNSET
     max_download_attempts: int | UnsetType = UNSET
     image_gc: ImageGcOption | UnsetType = UNSET
+    kept_logs: KeptLogsOption | UnsetType = UNSET
     image_peer_port: int | UnsetType = UNSET
     trust_policy: str | UnsetType = UNSET
     swarm_default_advertise_addr: str | UnsetType = UNSET

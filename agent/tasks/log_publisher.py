@@ -21,7 +21,8 @@ from agent.ports.executor import END_OF_BACKLOG, TaskLogReader
 from agent.tasks.runner import TaskRunner
 from skep.api.errors import NotFound, SkepError
 from skep.api.types.assignments import AssignedTask
-from skep.api.types.logs import LIVE_WATERMARK_NS
+from skep.api.types.kept_logs import STREAM_PREFIX
+from skep.api.types.logs import LIVE_WATERMARK_NS, LogOptions
 from skep.api.types.tasks import TaskState
 from skep.process.notifier import Notifier
 
@@ -29,6 +30,8 @@ log = structlog.get_logger(__name__)
 
 # The maximum number of chunks queued per subscriber; a slow subscriber applies backpressure.
 _QUEUE_SIZE = 4
+# The leader stops waiting for a silent node, but a search may find nothing for a long time.
+_KEEPALIVE_S = 3.0
 
 
 class LogPublisher:
@@ -114,6 +117,11 @@ class LogPublisher:
         options = subscription.options
         if (position := subscription.positions.get(task_id)) is not None:
             options = options.after(position)
+        if task_id.startswith(STREAM_PREFIX):
+            async with aclosing(self._read_kept(task_id, subscription, options)) as messages:
+                async for message in messages:
+                    yield message
+            return
         if options.follow and not self._has_started(task_id):
             yield None
             await self._task_changed.wait_for(lambda: self._has_started(task_id))
@@ -129,6 +137,24 @@ class LogPublisher:
                     yield PublishLogsMessage(chunk.data, task_id=task_id, position=chunk.position)
         except SkepError as error:
             yield PublishLogsMessage(problem=f"task {task_id}: {error.message}")
+
+    async def _read_kept(
+        self, stream_id: str, subscription: LogSubscriptionMessage, options: LogOptions
+    ) -> AsyncGenerator[PublishLogsMessage, None]:
+        """Yield the selected logs that no other reader of the subscription covers."""
+        if subscription.kept is None:
+            return
+        covered = {
+            task_id
+            for task_id in subscription.task_ids
+            if (runner := self._find_runner(task_id)) and runner.container_id
+        }
+        try:
+            async with aclosing(self._logs.read_kept(subscription.kept, options, covered)) as log:
+                async for chunk in log:
+                    yield PublishLogsMessage(chunk.data, task_id=stream_id, position=chunk.position)
+        except SkepError as error:
+            yield PublishLogsMessage(problem=f"{stream_id}: {error.message}")
 
     def _has_started(self, task_id: str) -> bool:
         runner = self._find_runner(task_id)
@@ -164,7 +190,18 @@ async def _enqueue_live_output(
 async def _iter_queue(
     queue: asyncio.Queue[PublishLogsMessage | None],
 ) -> AsyncIterator[PublishLogsMessage]:
-    while (message := await queue.get()) is not None:
+    """Yield the queued messages, and during the backlog an empty one after each silence."""
+    timeout_s: float | None = _KEEPALIVE_S
+    while True:
+        try:
+            async with asyncio.timeout(timeout_s):
+                message = await queue.get()
+        except TimeoutError:
+            message = PublishLogsMessage()
+        if message is None:
+            return
+        if message.watermark_ns == LIVE_WATERMARK_NS:
+            timeout_s = None
         yield message
 
 

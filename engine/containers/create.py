@@ -104,6 +104,9 @@ async def create(
         record = replace(
             record, owner=find_labelled_stack(request.Labels) if owner is None else owner
         )
+        scopes = env.scopes.get_index() if is_task else None
+        if scopes is not None and record.stack in scopes.by_stack:
+            record = replace(record, task_scope=scopes.by_stack[record.stack].Name)
         if admission is not UNRESTRICTED:
             record = admission.adjust(replace(record, is_restricted=True))
             admission.check(record)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from engine.containers.record import ContainerRecord
 from engine.containers.scopes import NodeScopes
@@ -27,6 +27,16 @@ from skep.process.clock import Clock
 
 if TYPE_CHECKING:
     from engine.security.selinux import SELinux
+
+
+class LogKeeper(Protocol):
+    """Takes over the logs of containers that are being removed; the agent implements it."""
+
+    def announce(self, record: ContainerRecord) -> None:
+        """Note that a container has left the store, and that `keep` will follow."""
+
+    async def keep(self, record: ContainerRecord) -> None:
+        """Move a container's log away if it is worth keeping. Idempotent; never fails."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,5 +68,6 @@ class ContainersEnv:
     scopes: NodeScopes = field(default_factory=NodeScopes)
     # Pre-start checks that the agent registers, by name. A check raises SkepError to block a start.
     start_checks: dict[str, Callable[[ContainerRecord], None]] = field(default_factory=dict)
+    log_keeper: LogKeeper | None = None
     apparmor: AppArmor | None = None
     selinux: SELinux | None = None

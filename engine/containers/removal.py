@@ -53,6 +53,8 @@ async def unregister(
         await env.store.write(replace(record, mounts=mounts))
     await _release_volumes(env, record, remove=volumes)
     env.store.hide(record.id)
+    if env.log_keeper is not None:
+        env.log_keeper.announce(record)
     tracked = env.tracker.get_or_create(record.id)
     publish_event(env, record, "destroy")
     tracked.removed.notify(record.state.exit_code)
@@ -66,6 +68,8 @@ async def delete_files(env: ContainersEnv, record: ContainerRecord) -> None:
         await asyncio.shield(tracked.teardown)
     await finish_delivery(env, record)
     await env.images.snapshotter.remove(record.id)
+    if env.log_keeper is not None:
+        await env.log_keeper.keep(record)
     await env.files.remove(record.id)
     await env.store.drop(record.id)
     env.tracker.forget(record.id)

@@ -14,6 +14,8 @@ from types import MappingProxyType
 import structlog
 from msgspec.structs import replace
 
+from manager.logs.core.kept import describe_missing_nodes, keeps_logs, list_log_nodes
+from manager.logs.core.lines import WARNING_PREFIX
 from manager.logs.core.merge import Source
 from manager.logs.core.selection import LogSelector
 from manager.logs.subscription import LogChunk, ReaderStalled, Subscription
@@ -30,6 +32,7 @@ from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import NotFound
 from skep.api.frames import Stream, pack_frame
 from skep.api.ids import new_object_id
+from skep.api.types.kept_logs import STREAM_PREFIX
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.process.clock import Clock
 
@@ -111,10 +114,16 @@ class LogBroker:
         positions: the log position from which to resume, by task id.
         Errors:  NotLeader when leadership is lost.
         """
-        subscription = Subscription(new_object_id(), selector, options, dict(positions))
+        subscription = Subscription(
+            new_object_id(), selector, options, dict(positions), self._clock.now_ns()
+        )
         self._subscriptions[subscription.id] = subscription
         try:
-            self._subscribe(subscription, selector.tasks(self._store.view()))
+            view = self._store.view()
+            kept_node_ids, warnings = self._find_kept_nodes(view, selector)
+            self._subscribe(subscription, selector.tasks(view), kept_node_ids)
+            for warning in warnings:
+                yield LogChunk(pack_frame(Stream.SYSTEM, WARNING_PREFIX + warning.encode()))
             while (chunk := await subscription.read()) is not None:
                 yield chunk
             if subscription.is_leadership_lost:
@@ -134,6 +143,9 @@ class LogBroker:
         for subscription in self._subscriptions.values():
             task_ids = subscription.tasks_by_node.get(node_id)
             if task_ids and subscription.options.follow:
+                subscription.selector = subscription.selector.for_resumption(
+                    subscription.started_ns
+                )
                 self._send_subscription(subscription, node_id, sorted(task_ids))
 
     def on_node_lost(self, node_id: str) -> None:
@@ -182,14 +194,30 @@ class LogBroker:
             source, message.task_id, message.data, message.position, message.watermark_ns
         )
 
-    def _subscribe(self, subscription: Subscription, tasks: Iterable[Task]) -> None:
+    def _find_kept_nodes(self, view: View, selector: LogSelector) -> tuple[list[str], list[str]]:
+        """Return the nodes to ask for kept logs, and warnings about those that cannot be asked."""
+        node_ids, unavailable, outdated = [], [], []
+        for node in list_log_nodes(view, selector.kept_node_ids) if selector.kept else ():
+            if not keeps_logs(node):
+                outdated.append(node)
+            elif self._nodes.is_listening(node.id):
+                node_ids.append(node.id)
+            else:
+                unavailable.append(node)
+        return node_ids, describe_missing_nodes(unavailable, outdated)
+
+    def _subscribe(
+        self, subscription: Subscription, tasks: Iterable[Task], kept_node_ids: Sequence[str] = ()
+    ) -> None:
         """Subscribe to the tasks that are new to the subscription, with one message per node."""
         new_tasks: dict[str, list[str]] = {}
-        for task in tasks:
-            subscribed = subscription.tasks_by_node.setdefault(task.node_id, set())
-            if task.id not in subscribed:
-                subscribed.add(task.id)
-                new_tasks.setdefault(task.node_id, []).append(task.id)
+        streams = [(task.node_id, task.id) for task in tasks]
+        streams += [(node_id, STREAM_PREFIX + node_id) for node_id in kept_node_ids]
+        for node_id, task_id in streams:
+            subscribed = subscription.tasks_by_node.setdefault(node_id, set())
+            if task_id not in subscribed:
+                subscribed.add(task_id)
+                new_tasks.setdefault(node_id, []).append(task_id)
         for node_id, task_ids in new_tasks.items():
             if self._nodes.is_listening(node_id):
                 self._send_subscription(subscription, node_id, task_ids)
@@ -207,6 +235,10 @@ class LogBroker:
                 id_: subscription.positions[id_] for id_ in group if id_ in subscription.positions
             }
             subscription.expect_source(node_id, is_legacy=is_legacy)
+            kept = subscription.selector.kept if STREAM_PREFIX + node_id in group else None
             self._nodes.send(
-                node_id, SubscriptionMessage(subscription.id, options, group, positions=positions)
+                node_id,
+                SubscriptionMessage(
+                    subscription.id, options, group, positions=positions, kept=kept
+                ),
             )

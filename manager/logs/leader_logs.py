@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import aclosing
 
 from manager.logs.broker import LogBroker
 from manager.logs.core.selection import LogSelector
 from manager.logs.subscription import LogChunk
-from protos.log_options import positions_from_wire, positions_to_wire, to_wire
+from protos.log_options import kept_to_wire, positions_from_wire, positions_to_wire, to_wire
 from protos.skep.v1.logs_pb2 import LogsRequest
 from skep.api.errors import Unavailable
 from skep.api.frames import Stream, pack_frame
@@ -49,6 +50,7 @@ class LeaderLogs:
         positions: dict[str, LogPosition] = {}
         now_s = asyncio.get_running_loop().time
         failures, failing_since_s, has_started = 0, 0.0, False
+        started_ns = time.time_ns()
         while True:
             started_s = now_s()
             try:
@@ -70,6 +72,8 @@ class LeaderLogs:
                     yield pack_frame(Stream.SYSTEM, text.encode())
                     return
             failures += 1
+            if has_started:
+                selector = selector.for_resumption(started_ns)
             await asyncio.sleep(_BACKOFF.delay_s(failures, 0.0))
 
     async def _read_from_leader(
@@ -90,6 +94,8 @@ class LeaderLogs:
             service_ids=sorted(selector.service_ids),
             task_ids=sorted(selector.task_ids),
             positions=positions_to_wire(positions),
+            kept=kept_to_wire(selector.kept),
+            kept_node_ids=sorted(selector.kept_node_ids),
         )
         async with self._open_channel(address) as channel:
             async for message in Stub(channel, "skep.v1.Logs").Read(request):

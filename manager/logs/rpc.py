@@ -9,7 +9,14 @@ from manager.logs.broker import LogBroker, PublishedLogs
 from manager.logs.core.selection import LogSelector
 from manager.raft.proposals import NotLeader
 from manager.tunnel.broker import DialMessage, NodeBroker, Order
-from protos.log_options import from_wire, positions_from_wire, positions_to_wire, to_wire
+from protos.log_options import (
+    from_wire,
+    kept_from_wire,
+    kept_to_wire,
+    positions_from_wire,
+    positions_to_wire,
+    to_wire,
+)
 from protos.skep.v1.logs_pb2 import (
     DialTarget,
     LogsListenRequest,
@@ -38,7 +45,12 @@ class LogsService:
 
     async def Read(self, request: LogsRequest, context: ServerCall) -> AsyncIterator[LogsPiece]:
         """Send the requested logs. Errors: NotLeader."""
-        selector = LogSelector(frozenset(request.service_ids), frozenset(request.task_ids))
+        selector = LogSelector(
+            frozenset(request.service_ids),
+            frozenset(request.task_ids),
+            kept_from_wire(request.kept),
+            frozenset(request.kept_node_ids),
+        )
         start_positions = positions_from_wire(request.positions)
         chunks = self._require_broker().read(selector, from_wire(request.options), start_positions)
         async for chunk in chunks:
@@ -80,6 +92,7 @@ def _order_to_wire(message: Order) -> Iterator[LogsOrder]:
         task_ids=message.task_ids,
         close=message.is_close,
         positions=positions_to_wire(message.positions),
+        kept=kept_to_wire(message.kept),
     )
 
 

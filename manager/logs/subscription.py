@@ -47,6 +47,7 @@ class Subscription:
     """One client's subscription.
 
     positions:  how far each task's log has been received; the reader may be further behind.
+    started_ns: when the reader subscribed.
     is_closed:  the subscription accepts no more output.
     """
 
@@ -56,7 +57,9 @@ class Subscription:
         selector: LogSelector,
         options: LogOptions,
         positions: dict[str, LogPosition],
+        started_ns: int,
     ) -> None:
+        self.started_ns = started_ns
         self.id = subscription_id
         self.selector = selector
         self.options = options

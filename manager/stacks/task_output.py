@@ -11,6 +11,8 @@ from typing import Final
 import msgspec
 
 from manager.dispatcher.core.member_names import get_container_id
+from manager.logs.core.kept import keeps_logs
+from manager.logs.kept import read_last_lines
 from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
 from manager.stacks.core.masking import MAX_LINES
 from manager.state.core.query import View
@@ -20,7 +22,7 @@ from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken
 from skep.api.access.principal import SYSTEM, encode_principal
-from skep.api.errors import SkepError, Unavailable
+from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.api.frames import HEADER
 from skep.api.types.containers import Health
 from skep.api.types.stacks import FailedTask
@@ -63,12 +65,24 @@ async def _read_output(open_stream: OpenStream, view: View, task: Task) -> TaskO
     try:
         health = _parse_health(await _get(open_stream, task, "json"))
         log = await _get(open_stream, task, "logs", f"stdout=1&stderr=1&tail={MAX_LINES}")
+    except NotFound:
+        return await _read_kept_output(open_stream, view, task)
     except SkepError as error:
         return TaskOutput(health=health, problem=f"its log is missing: {error.message}")
     except (StreamBroken, ConnectionError, msgspec.DecodeError):
         return TaskOutput(health=health, problem="its log is missing: the response was broken")
     container = task.spec.ContainerSpec
     return TaskOutput(log if container and container.TTY else _join_frames(log), health)
+
+
+async def _read_kept_output(open_stream: OpenStream, view: View, task: Task) -> TaskOutput:
+    node = view.nodes.get(task.node_id)
+    if node is None or not keeps_logs(node):
+        return TaskOutput(problem="its log is missing: its container was removed")
+    try:
+        return TaskOutput(await read_last_lines(open_stream, node, task.id, MAX_LINES))
+    except Unavailable as error:
+        return TaskOutput(problem=f"its log is missing: {error.message}")
 
 
 async def _get(open_stream: OpenStream, task: Task, resource: str, query: str = "") -> bytes:
@@ -82,7 +96,7 @@ async def _get(open_stream: OpenStream, task: Task, resource: str, query: str = 
     with closing(await open_stream(task.node_id, request)) as stream:
         status = (await stream.read_response()).status
         if status == HTTPStatus.NOT_FOUND:
-            raise Unavailable("its container was removed")
+            raise NotFound("its container was removed")
         if status != HTTPStatus.OK:
             raise Unavailable(f"the node responded with the status {status}")
         while chunk := await stream.read():

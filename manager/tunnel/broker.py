@@ -8,6 +8,7 @@ from typing import Protocol
 
 from manager.dispatcher.agent_sessions import AgentSessions
 from skep.api.errors import Conflict, Unavailable
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.process.feed import Feed
 
@@ -19,6 +20,7 @@ class SubscriptionMessage:
     """A message that tells a node to start, extend, resume or close a log subscription.
 
     `reading_id` identifies the subscription. `positions` maps task ids to their resume positions.
+    `kept` selects the logs for the entry of `task_ids` that stands for the node's kept logs.
     """
 
     reading_id: str
@@ -26,6 +28,7 @@ class SubscriptionMessage:
     task_ids: tuple[str, ...] = ()
     is_close: bool = False
     positions: Mapping[str, LogPosition] = field(default_factory=dict)
+    kept: KeptLogSelector | None = None
 
 
 @dataclass(frozen=True, slots=True)

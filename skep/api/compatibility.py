@@ -182,6 +182,12 @@ EARLY_PROBES: Final = BehaviorChange(
     "is first probed after 0.1 seconds, and then at growing intervals",
     level=CompatibilityLevel.V0_4,
 )
+KEPT_LOGS: Final = BehaviorChange(
+    "`skep stack logs`, without `--kept`, `--grep` or `--until`",
+    "prints the logs of the tasks that the managers list, and fails for a removed stack",
+    "also prints the kept logs of removed tasks, services and stacks",
+    level=CompatibilityLevel.V0_4,
+)
 BACKUP_ADVICE: Final = BehaviorChange(
     "`skep status`, for a volume that has a home and no backup",
     "says nothing",

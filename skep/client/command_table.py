@@ -170,6 +170,10 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("image ls", "skep.client.commands.image:LS", "list the images with their nodes, and what needs them"),
         Entry("image prune", "skep.client.commands.image:PRUNE", "remove the images that the swarm has fetched and no longer needs"),
 
+        Entry("kept-logs", "", "list and delete the logs of ended tasks on all nodes"),
+        Entry("kept-logs ls", "skep.client.commands.kept_logs:LS", "list the logs of ended tasks, with their exit codes"),
+        Entry("kept-logs rm", "skep.client.commands.kept_logs:RM", "delete the logs of ended tasks"),
+
         Entry("identity", "", "manage the keys that sign the tokens for Vault and cloud providers"),
         Entry("identity keys", "skep.client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),
         Entry("identity rotate", "skep.client.commands.identity:ROTATE", "publish the next signing key"),

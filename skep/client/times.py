@@ -22,7 +22,7 @@ def parse_since(text: str) -> str:
     if not text or _UNIX_TIME.fullmatch(text):
         return text
     try:
-        if (duration_ns := parse_duration_ns(text)) is None:
+        if (duration_ns := parse_duration(text) or parse_duration_ns(text)) is None:
             since_s = datetime.fromisoformat(text).timestamp()
         else:
             since_s = time.time() - duration_ns / 1e9

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Collection
 from dataclasses import dataclass, field
 
 from agent.ports.executor import END_OF_BACKLOG, ContainerLogChunk
 from skep.api.errors import NoSuchContainer
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions
 
 
@@ -17,6 +18,16 @@ class FakeTaskLogs:
 
     chunks: dict[str, list[bytes | ContainerLogChunk]] = field(default_factory=dict)
     reads: list[tuple[str, LogOptions, str]] = field(default_factory=list)
+    kept_chunks: list[ContainerLogChunk] = field(default_factory=list)
+    kept_reads: list[tuple[KeptLogSelector, LogOptions, set[str]]] = field(default_factory=list)
+
+    async def read_kept(
+        self, selector: KeptLogSelector, options: LogOptions, skipped_task_ids: Collection[str]
+    ) -> AsyncGenerator[ContainerLogChunk, None]:
+        """Yield `kept_chunks`."""
+        self.kept_reads.append((selector, options, set(skipped_task_ids)))
+        for chunk in self.kept_chunks:
+            yield chunk
 
     async def read(
         self, container_id: str, options: LogOptions, context: str

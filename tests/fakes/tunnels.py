@@ -35,6 +35,7 @@ class FakeTunnels:
 
     def __init__(self) -> None:
         self.log = b""
+        self.kept_lines: list[str] | None = None
         self.failed_check = ""
         self.status = 200
         self.is_silent = False
@@ -46,6 +47,8 @@ class FakeTunnels:
         if request.path == STEP_PATH and self.take_step is not None:
             step = msgspec.json.decode(request.body, type=VolumeStep)
             return FakeStream(200, msgspec.json.encode(await self.take_step(node_id, step)))
+        if request.path.endswith("/last-lines"):
+            return FakeStream(200, json.dumps({"Lines": self.kept_lines}).encode())
         if request.path.endswith("/logs"):
             lines = self.log.splitlines(keepends=True)
             return FakeStream(self.status, b"".join(pack_frame(Stream.STDERR, x) for x in lines))

@@ -16,11 +16,14 @@ from skep.process.times import from_api_time
 TIMESTAMP: Final = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z ")
 TIMESTAMP_BYTES: Final = 31
 """The length of a timestamp, with the space after it."""
+WARNING_PREFIX: Final = b"Warning: "
+"""Starts a frame of the system stream that is no error."""
 
 _FRAME_START: Final = re.compile(rb"[\x01-\x03]\0\0\0")
 # TTY output may lack a final newline, so another task's line can start in the middle of a line.
 _NEXT_LINE: Final = re.compile(
-    rb"(?s)(?:[\x01\x02]\0\0\0.{4})?%bcom\.docker\.swarm\.|\x03\0\0\0.{4}Error " % TIMESTAMP.pattern
+    rb"(?s)(?:[\x01\x02]\0\0\0.{4})?%bcom\.docker\.swarm\.|\x03\0\0\0.{4}(?:Error |%b)"
+    % (TIMESTAMP.pattern, WARNING_PREFIX)
 )
 _RAW_LINE: Final = re.compile(rb"[^\n]*\n|[^\n]+")
 

@@ -5,17 +5,31 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.tasks import TaskState
 
 
 class LogSelector(Struct, frozen=True):
-    """The ids of the services and tasks whose logs are requested."""
+    """The ids of the services and tasks whose logs are requested.
+
+    kept:           the kept logs to include.
+    kept_node_ids:  the nodes that may have them; empty for all nodes.
+    """
 
     service_ids: frozenset[str] = frozenset()
     task_ids: frozenset[str] = frozenset()
+    kept: KeptLogSelector | None = None
+    kept_node_ids: frozenset[str] = frozenset()
+
+    def for_resumption(self, started_ns: int) -> LogSelector:
+        """Exclude the logs kept since a read began, whose lines the reader got from their tasks."""
+        if self.kept is None or self.kept.removed_before_ns:
+            return self
+        return replace(self, kept=replace(self.kept, removed_before_ns=started_ns))
 
     def matches(self, task: Task) -> bool:
         """Return whether a task is selected and has been assigned to a node."""

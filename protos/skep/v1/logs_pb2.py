@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19protos/skep/v1/logs.proto\x12\x07skep.v1\"\x82\x01\n\x0bLogsOptions\x12\x0e\n\x06\x66ollow\x18\x01 \x01(\x08\x12\x0e\n\x06stdout\x18\x02 \x01(\x08\x12\x0e\n\x06stderr\x18\x03 \x01(\x08\x12\x12\n\ntimestamps\x18\x04 \x01(\x08\x12\x0f\n\x07\x64\x65tails\x18\x05 \x01(\x08\x12\x10\n\x08since_ns\x18\x06 \x01(\x03\x12\x0c\n\x04tail\x18\x07 \x01(\x03\"\x85\x01\n\x0bLogsRequest\x12%\n\x07options\x18\x01 \x01(\x0b\x32\x14.skep.v1.LogsOptions\x12\x13\n\x0bservice_ids\x18\x02 \x03(\t\x12\x10\n\x08task_ids\x18\x03 \x03(\t\x12(\n\tpositions\x18\x04 \x03(\x0b\x32\x15.skep.v1.LogsPosition\"C\n\tLogsPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12(\n\tpositions\x18\x02 \x03(\x0b\x32\x15.skep.v1.LogsPosition\"9\n\x11LogsListenRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x10\n\x08\x63\x61n_dial\x18\x02 \x01(\x08\"\xb4\x01\n\tLogsOrder\x12\x12\n\nreading_id\x18\x01 \x01(\t\x12%\n\x07options\x18\x02 \x01(\x0b\x32\x14.skep.v1.LogsOptions\x12\x10\n\x08task_ids\x18\x03 \x03(\t\x12\r\n\x05\x63lose\x18\x04 \x01(\x08\x12(\n\tpositions\x18\x05 \x03(\x0b\x32\x15.skep.v1.LogsPosition\x12!\n\x04\x64ial\x18\x06 \x01(\x0b\x32\x13.skep.v1.DialTarget\"1\n\nDialTarget\x12\x12\n\nmanager_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"A\n\x0cLogsPosition\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x11\n\tmoment_ns\x18\x02 \x01(\x03\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\"\x9a\x01\n\x12LogsPublishRequest\x12\x12\n\nreading_id\x18\x01 \x01(\t\x12\x12\n\nsession_id\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\x12\x0f\n\x07problem\x18\x04 \x01(\t\x12\'\n\x08position\x18\x05 \x01(\x0b\x32\x15.skep.v1.LogsPosition\x12\x14\n\x0cwatermark_ns\x18\x06 \x01(\x03\"\x15\n\x13LogsPublishResponse2\xbe\x01\n\x04Logs\x12\x32\n\x04Read\x12\x14.skep.v1.LogsRequest\x1a\x12.skep.v1.LogsPiece0\x01\x12:\n\x06Listen\x12\x1a.skep.v1.LogsListenRequest\x1a\x12.skep.v1.LogsOrder0\x01\x12\x46\n\x07Publish\x12\x1b.skep.v1.LogsPublishRequest\x1a\x1c.skep.v1.LogsPublishResponse(\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19protos/skep/v1/logs.proto\x12\x07skep.v1\"\xa4\x01\n\x0bLogsOptions\x12\x0e\n\x06\x66ollow\x18\x01 \x01(\x08\x12\x0e\n\x06stdout\x18\x02 \x01(\x08\x12\x0e\n\x06stderr\x18\x03 \x01(\x08\x12\x12\n\ntimestamps\x18\x04 \x01(\x08\x12\x0f\n\x07\x64\x65tails\x18\x05 \x01(\x08\x12\x10\n\x08since_ns\x18\x06 \x01(\x03\x12\x0c\n\x04tail\x18\x07 \x01(\x03\x12\x10\n\x08until_ns\x18\x08 \x01(\x03\x12\x0e\n\x06search\x18\t \x01(\t\"\xaa\x01\n\x0bLogsRequest\x12%\n\x07options\x18\x01 \x01(\x0b\x32\x14.skep.v1.LogsOptions\x12\x13\n\x0bservice_ids\x18\x02 \x03(\t\x12\x10\n\x08task_ids\x18\x03 \x03(\t\x12(\n\tpositions\x18\x04 \x03(\x0b\x32\x15.skep.v1.LogsPosition\x12\x0c\n\x04kept\x18\x05 \x01(\x0c\x12\x15\n\rkept_node_ids\x18\x06 \x03(\t\"C\n\tLogsPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12(\n\tpositions\x18\x02 \x03(\x0b\x32\x15.skep.v1.LogsPosition\"9\n\x11LogsListenRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x10\n\x08\x63\x61n_dial\x18\x02 \x01(\x08\"\xc2\x01\n\tLogsOrder\x12\x12\n\nreading_id\x18\x01 \x01(\t\x12%\n\x07options\x18\x02 \x01(\x0b\x32\x14.skep.v1.LogsOptions\x12\x10\n\x08task_ids\x18\x03 \x03(\t\x12\r\n\x05\x63lose\x18\x04 \x01(\x08\x12(\n\tpositions\x18\x05 \x03(\x0b\x32\x15.skep.v1.LogsPosition\x12!\n\x04\x64ial\x18\x06 \x01(\x0b\x32\x13.skep.v1.DialTarget\x12\x0c\n\x04kept\x18\x07 \x01(\x0c\"1\n\nDialTarget\x12\x12\n\nmanager_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"A\n\x0cLogsPosition\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x11\n\tmoment_ns\x18\x02 \x01(\x03\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\"\x9a\x01\n\x12LogsPublishRequest\x12\x12\n\nreading_id\x18\x01 \x01(\t\x12\x12\n\nsession_id\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\x12\x0f\n\x07problem\x18\x04 \x01(\t\x12\'\n\x08position\x18\x05 \x01(\x0b\x32\x15.skep.v1.LogsPosition\x12\x14\n\x0cwatermark_ns\x18\x06 \x01(\x03\"\x15\n\x13LogsPublishResponse2\xbe\x01\n\x04Logs\x12\x32\n\x04Read\x12\x14.skep.v1.LogsRequest\x1a\x12.skep.v1.LogsPiece0\x01\x12:\n\x06Listen\x12\x1a.skep.v1.LogsListenRequest\x1a\x12.skep.v1.LogsOrder0\x01\x12\x46\n\x07Publish\x12\x1b.skep.v1.LogsPublishRequest\x1a\x1c.skep.v1.LogsPublishResponse(\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,23 +32,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'protos.skep.v1.logs_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_LOGSOPTIONS']._serialized_start=39
-  _globals['_LOGSOPTIONS']._serialized_end=169
-  _globals['_LOGSREQUEST']._serialized_start=172
-  _globals['_LOGSREQUEST']._serialized_end=305
-  _globals['_LOGSPIECE']._serialized_start=307
-  _globals['_LOGSPIECE']._serialized_end=374
-  _globals['_LOGSLISTENREQUEST']._serialized_start=376
-  _globals['_LOGSLISTENREQUEST']._serialized_end=433
-  _globals['_LOGSORDER']._serialized_start=436
-  _globals['_LOGSORDER']._serialized_end=616
-  _globals['_DIALTARGET']._serialized_start=618
-  _globals['_DIALTARGET']._serialized_end=667
-  _globals['_LOGSPOSITION']._serialized_start=669
-  _globals['_LOGSPOSITION']._serialized_end=734
-  _globals['_LOGSPUBLISHREQUEST']._serialized_start=737
-  _globals['_LOGSPUBLISHREQUEST']._serialized_end=891
-  _globals['_LOGSPUBLISHRESPONSE']._serialized_start=893
-  _globals['_LOGSPUBLISHRESPONSE']._serialized_end=914
-  _globals['_LOGS']._serialized_start=917
-  _globals['_LOGS']._serialized_end=1107
+  _globals['_LOGSOPTIONS']._serialized_end=203
+  _globals['_LOGSREQUEST']._serialized_start=206
+  _globals['_LOGSREQUEST']._serialized_end=376
+  _globals['_LOGSPIECE']._serialized_start=378
+  _globals['_LOGSPIECE']._serialized_end=445
+  _globals['_LOGSLISTENREQUEST']._serialized_start=447
+  _globals['_LOGSLISTENREQUEST']._serialized_end=504
+  _globals['_LOGSORDER']._serialized_start=507
+  _globals['_LOGSORDER']._serialized_end=701
+  _globals['_DIALTARGET']._serialized_start=703
+  _globals['_DIALTARGET']._serialized_end=752
+  _globals['_LOGSPOSITION']._serialized_start=754
+  _globals['_LOGSPOSITION']._serialized_end=819
+  _globals['_LOGSPUBLISHREQUEST']._serialized_start=822
+  _globals['_LOGSPUBLISHREQUEST']._serialized_end=976
+  _globals['_LOGSPUBLISHRESPONSE']._serialized_start=978
+  _globals['_LOGSPUBLISHRESPONSE']._serialized_end=999
+  _globals['_LOGS']._serialized_start=1002
+  _globals['_LOGS']._serialized_end=1192
 # @@protoc_insertion_point(module_scope)

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class LogsOptions(_message.Message):
-    __slots__ = ("follow", "stdout", "stderr", "timestamps", "details", "since_ns", "tail")
+    __slots__ = ("follow", "stdout", "stderr", "timestamps", "details", "since_ns", "tail", "until_ns", "search")
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
@@ -15,6 +15,8 @@ class LogsOptions(_message.Message):
     DETAILS_FIELD_NUMBER: _ClassVar[int]
     SINCE_NS_FIELD_NUMBER: _ClassVar[int]
     TAIL_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_NS_FIELD_NUMBER: _ClassVar[int]
+    SEARCH_FIELD_NUMBER: _ClassVar[int]
     follow: bool
     stdout: bool
     stderr: bool
@@ -22,19 +24,25 @@ class LogsOptions(_message.Message):
     details: bool
     since_ns: int
     tail: int
-    def __init__(self, follow: _Optional[bool] = ..., stdout: _Optional[bool] = ..., stderr: _Optional[bool] = ..., timestamps: _Optional[bool] = ..., details: _Optional[bool] = ..., since_ns: _Optional[int] = ..., tail: _Optional[int] = ...) -> None: ...
+    until_ns: int
+    search: str
+    def __init__(self, follow: _Optional[bool] = ..., stdout: _Optional[bool] = ..., stderr: _Optional[bool] = ..., timestamps: _Optional[bool] = ..., details: _Optional[bool] = ..., since_ns: _Optional[int] = ..., tail: _Optional[int] = ..., until_ns: _Optional[int] = ..., search: _Optional[str] = ...) -> None: ...
 
 class LogsRequest(_message.Message):
-    __slots__ = ("options", "service_ids", "task_ids", "positions")
+    __slots__ = ("options", "service_ids", "task_ids", "positions", "kept", "kept_node_ids")
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     SERVICE_IDS_FIELD_NUMBER: _ClassVar[int]
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
+    KEPT_NODE_IDS_FIELD_NUMBER: _ClassVar[int]
     options: LogsOptions
     service_ids: _containers.RepeatedScalarFieldContainer[str]
     task_ids: _containers.RepeatedScalarFieldContainer[str]
     positions: _containers.RepeatedCompositeFieldContainer[LogsPosition]
-    def __init__(self, options: _Optional[_Union[LogsOptions, _Mapping]] = ..., service_ids: _Optional[_Iterable[str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., positions: _Optional[_Iterable[_Union[LogsPosition, _Mapping]]] = ...) -> None: ...
+    kept: bytes
+    kept_node_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, options: _Optional[_Union[LogsOptions, _Mapping]] = ..., service_ids: _Optional[_Iterable[str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., positions: _Optional[_Iterable[_Union[LogsPosition, _Mapping]]] = ..., kept: _Optional[bytes] = ..., kept_node_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LogsPiece(_message.Message):
     __slots__ = ("data", "positions")
@@ -53,20 +61,22 @@ class LogsListenRequest(_message.Message):
     def __init__(self, session_id: _Optional[str] = ..., can_dial: _Optional[bool] = ...) -> None: ...
 
 class LogsOrder(_message.Message):
-    __slots__ = ("reading_id", "options", "task_ids", "close", "positions", "dial")
+    __slots__ = ("reading_id", "options", "task_ids", "close", "positions", "dial", "kept")
     READING_ID_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     CLOSE_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
     DIAL_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
     reading_id: str
     options: LogsOptions
     task_ids: _containers.RepeatedScalarFieldContainer[str]
     close: bool
     positions: _containers.RepeatedCompositeFieldContainer[LogsPosition]
     dial: DialTarget
-    def __init__(self, reading_id: _Optional[str] = ..., options: _Optional[_Union[LogsOptions, _Mapping]] = ..., task_ids: _Optional[_Iterable[str]] = ..., close: _Optional[bool] = ..., positions: _Optional[_Iterable[_Union[LogsPosition, _Mapping]]] = ..., dial: _Optional[_Union[DialTarget, _Mapping]] = ...) -> None: ...
+    kept: bytes
+    def __init__(self, reading_id: _Optional[str] = ..., options: _Optional[_Union[LogsOptions, _Mapping]] = ..., task_ids: _Optional[_Iterable[str]] = ..., close: _Optional[bool] = ..., positions: _Optional[_Iterable[_Union[LogsPosition, _Mapping]]] = ..., dial: _Optional[_Union[DialTarget, _Mapping]] = ..., kept: _Optional[bytes] = ...) -> None: ...
 
 class DialTarget(_message.Message):
     __slots__ = ("manager_id", "address")

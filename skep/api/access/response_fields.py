@@ -240,7 +240,11 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "AccessChangeResponse": classify(Warnings=MESSAGE),
     },
     "skep.api.types.logs": {
-        "StackLogLine": classify("Time Service Task TaskID Node Stream", Text=LOGS, Error=MESSAGE),
+        "StackLogLine": classify("Time Service Task TaskID Node Stream", Text=LOGS, Error=MESSAGE, Warning=MESSAGE),
+    },
+    "skep.api.types.kept_logs": {
+        "KeptLog": classify("TaskID ServiceID Service Stack Node StartedAt FinishedAt RemovedAt"),
+        "LastLines": classify(Lines=LOGS),
     },
     "skep.api.types.drain_plans": {
         "DrainCopy": classify("Image From"),

@@ -152,6 +152,13 @@ SKEP_OPERATIONS: Final = (
     Operation("NodeImageList", "GET /skep/images", "list", "image", EVERY_NODE, level=FILTERED),
     Operation("NodeImagePrune", "POST /skep/images/prune", "delete", "image", EVERY_NODE, level=FILTERED),
 
+    Operation("KeptLogList", "GET /cluster/kept-logs", "logs", "service", MANAGER, level=FILTERED),
+    Operation("KeptLogLines", "GET /cluster/kept-logs/{name}/lines", "logs", "service", MANAGER, STREAM, level=FILTERED),
+    Operation("KeptLogDelete", "DELETE /cluster/kept-logs", "delete", "service", MANAGER, level=FILTERED),
+    Operation("NodeKeptLogList", "GET /skep/kept-logs", "logs", "service", EVERY_NODE),
+    Operation("NodeLastLines", "GET /skep/kept-logs/last-lines", "logs", "service", EVERY_NODE),
+    Operation("NodeKeptLogDelete", "DELETE /skep/kept-logs", "delete", "service", EVERY_NODE),
+
     Operation("ClusterVolumeList", "GET /cluster/volumes", "list", "volume", MANAGER, level=FILTERED),
     Operation("ClusterVolumePrune", "POST /cluster/volumes/prune", "delete", "volume", MANAGER, level=FILTERED, since=_VOLUME_PRUNES),
     Operation("NodeVolumeList", "GET /skep/volumes", "list", "volume", EVERY_NODE, level=FILTERED),

@@ -13,6 +13,8 @@ LIVE_WATERMARK_NS: Final = (1 << 63) - 1
 A watermark is a lower bound on the timestamps of the records that a node has yet to send.
 """
 
+MAX_SEARCH_LENGTH: Final = 256
+
 
 class LogPosition(Struct, frozen=True):
     """A cursor in a log: a timestamp, and the number of records already read with that timestamp.
@@ -28,6 +30,8 @@ class LogOptions(Struct, frozen=True, kw_only=True):
     """Options of a task log request.
 
     since_ns: the start time; 0 reads from the beginning.
+    until_ns: the end time; 0 reads to the end.
+    search: only the lines with this text, in any case. `tail` counts the lines that pass both.
     skip: the number of records to skip whose timestamp equals `since_ns`.
     tail: the number of lines per task; None for all.
     details: prefix each line with its origin, `com.docker.swarm.node.id=...,...` and a space.
@@ -41,6 +45,8 @@ class LogOptions(Struct, frozen=True, kw_only=True):
     since_ns: int = 0
     skip: int = 0
     tail: int | None = None
+    until_ns: int = 0
+    search: str = ""
 
     def after(self, position: LogPosition) -> LogOptions:
         """Return the options for continuing after a position."""
@@ -48,11 +54,12 @@ class LogOptions(Struct, frozen=True, kw_only=True):
 
 
 class StackLogLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A line of a stack's log, or the error that ends an incomplete log.
+    """A line of a stack's log, a warning, or the error that ends an incomplete log.
 
     Task:    `SERVICE.SLOT`; the service's name for a global service.
     Stream:  `stdout` or `stderr`.
     Text:    the line without its line ending; bytes that are not UTF-8 are replaced.
+    Warning: names the nodes whose kept logs are missing; only sent on request.
     """
 
     Time: str
@@ -63,3 +70,4 @@ class StackLogLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Stream: str
     Text: str
     Error: str = ""
+    Warning: str = ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Iterator
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -40,16 +41,17 @@ def _show_logs(args: argparse.Namespace) -> None:
         raise UsageError("--raw cannot be combined with --format")
     if args.details and not args.raw:
         raise UsageError("--details needs --raw")
+    if args.raw and (args.grep or args.until or args.task or args.kept):
+        raise UsageError("--raw cannot be combined with --grep, --until, --task or --kept")
     api = connect(args)
     target = _find_target(api, args.target)
-    if args.raw:
+    is_kept = args.kept is not False and not args.raw
+    if target is None and not (is_kept and args.target):
+        raise NotFound(f"no such task or service: {args.target}")
+    if target is not None and args.raw:
         _copy_raw(api, args, target)
         return
-    service_id, task_id = (
-        (target.ServiceID, target.ID) if isinstance(target, Task) else (target.ID, None)
-    )
-    path = api_path("services", service_id, "log-lines")
-    for line in read_lines(api, args, path, task=task_id):
+    for line in _read_target(api, args, target):
         if args.format:
             print_stream_item(args, line, "")
         else:
@@ -57,12 +59,32 @@ def _show_logs(args: argparse.Namespace) -> None:
             print_lines([_format_line(args, line)], stream)
 
 
-def _find_target(api: ApiClient, ref: str) -> Service | Task:
+def _read_target(
+    api: ApiClient, args: argparse.Namespace, target: Service | Task | None
+) -> Iterator[StackLogLine]:
+    """Yield the lines of a service or task, or of a name that only the nodes still know."""
+    is_kept = args.kept is not False
+    if isinstance(target, Service):
+        path = api_path("services", target.ID, "log-lines")
+        yield from read_lines(api, args, path, kept=is_kept)
+        return
+    ref = args.target if target is None else target.ID
+    if target is not None and _fetch(api, "services", target.ServiceID, Service) is not None:
+        path = api_path("services", target.ServiceID, "log-lines")
+        yield from read_lines(api, args, path, kept=is_kept, task=ref)
+        return
+    try:
+        yield from read_lines(api, args, api_path("cluster", "kept-logs", ref, "lines"))
+    except ErrorResponse as error:
+        # A manager before 0.4.0 lacks the route, and says so in other words.
+        if error.http_status != HTTPStatus.NOT_FOUND or error.message.startswith("no such task"):
+            raise
+        raise NotFound(f"no such task or service: {args.target}") from error
+
+
+def _find_target(api: ApiClient, ref: str) -> Service | Task | None:
     service = _fetch(api, "services", ref, Service) if ref else None
-    target = service or (_fetch(api, "tasks", ref, Task) if ref else None)
-    if target is None:
-        raise NotFound(f"no such task or service: {ref}")
-    return target
+    return service or (_fetch(api, "tasks", ref, Task) if ref else None)
 
 
 def _fetch(api: ApiClient, kind: str, ref: str, object_type: type[T]) -> T | None:
@@ -96,8 +118,8 @@ def _copy_raw(api: ApiClient, args: argparse.Namespace, target: Service | Task) 
 
 LOGS = Command(
     description="Print the logs of a service's tasks chronologically, each line with its task and "
-    "node. The tasks' standard error goes to the standard error. Exit with 1 if a node's lines are "
-    "missing, or the stream breaks.",
+    "node. The service or task may have been removed. The tasks' standard error goes to the "
+    "standard error. Exit with 1 if a node's lines are missing, or the stream breaks.",
     examples=("skep service logs -f --tail 10 shop_web", "skep service logs --raw --since 10m db"),
     add_arguments=_add_arguments,
     run=_show_logs,

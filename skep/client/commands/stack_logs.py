@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import argparse
 import re
+import sys
 from collections.abc import Iterator
 
 from skep.api.errors import SkepError, Unavailable
 from skep.api.ids import short_id
 from skep.api.types.logs import StackLogLine
-from skep.client.command import Command
+from skep.client.command import Command, UsageError
 from skep.client.commands.stack import add_stack_argument
 from skep.client.connection.api_client import ApiClient, api_path, connect
 from skep.client.output.formats import add_format_flags, print_stream_item
+from skep.client.output.terminal import print_lines
 from skep.client.times import parse_since
+from skep.process.times import SECOND_NS, from_api_time
 
 _COLOR_SEQUENCE = re.compile(r"\x1b\[[0-9;]*m")
 
@@ -35,7 +38,8 @@ def add_log_flags(parser: argparse.ArgumentParser) -> None:
         type=_parse_tail,
         default="all",
         metavar="N",
-        help="only the last N lines of each task (default: all)",
+        help="only the last N lines of each task; on each node, a service's removed tasks count "
+        "as one (default: all)",
     )
     parser.add_argument(
         "--since",
@@ -43,6 +47,23 @@ def add_log_flags(parser: argparse.ArgumentParser) -> None:
         default="",
         metavar="TIME",
         help="only lines since a time (2026-01-02T13:23:37Z) or within a duration (10m)",
+    )
+    parser.add_argument(
+        "--until",
+        type=_parse_until,
+        default="",
+        metavar="TIME",
+        help="only lines up to a time, or older than a duration",
+    )
+    parser.add_argument(
+        "--grep", default="", metavar="TEXT", help="only lines with this plain text, in any case"
+    )
+    parser.add_argument("--task", default="", metavar="ID", help="only the task with this id")
+    parser.add_argument(
+        "--kept",
+        action=argparse.BooleanOptionalAction,
+        help="include the logs that nodes keep of removed tasks (the default, except for a stack "
+        "below compatibility level 0.4.0)",
     )
     parser.add_argument("-t", "--timestamps", action="store_true", help="show each line's time")
     add_format_flags(parser)
@@ -54,6 +75,13 @@ def _parse_tail(text: str) -> str:
     return text
 
 
+def _parse_until(text: str) -> str:
+    until = parse_since(text)
+    if until and not float(until):
+        raise argparse.ArgumentTypeError(f"{text!r} is before any log")
+    return until
+
+
 def get_log_query(args: argparse.Namespace) -> dict[str, object]:
     """Return the query parameters for the flags of `add_log_flags`."""
     return {"follow": args.follow, "tail": args.tail, "since": args.since}
@@ -63,12 +91,26 @@ def read_lines(
     api: ApiClient, args: argparse.Namespace, path: str, **query: object
 ) -> Iterator[StackLogLine]:
     """Yield the lines of a merged log. Errors: SkepError if the log is incomplete."""
-    for line in api.stream(path, StackLogLine, query=get_log_query(args) | query):
+    if args.follow and args.until:
+        raise UsageError("--until cannot be combined with --follow")
+    filters = {"grep": args.grep, "until": args.until, "task": args.task, "kept": args.kept}
+    query = get_log_query(args) | filters | {"warnings": True} | query
+    for line in api.stream(path, StackLogLine, query=query):
         if line.Error:
             raise SkepError(line.Error)
-        yield line
+        if line.Warning:
+            print_lines([f"Warning: {line.Warning}"], sys.stderr)
+        elif _matches(args, line):
+            yield line
     if args.follow:
         raise Unavailable("the manager has ended the stream: run the command again with --since")
+
+
+def _matches(args: argparse.Namespace, line: StackLogLine) -> bool:
+    """Apply the filters that a manager before 0.4.0 ignores."""
+    if args.until and from_api_time(line.Time) / SECOND_NS > float(args.until):
+        return False
+    return line.TaskID.startswith(args.task) and args.grep.casefold() in line.Text.casefold()
 
 
 def strip_colors(text: str) -> str:
@@ -87,10 +129,12 @@ def _show_logs(args: argparse.Namespace) -> None:
 
 LOGS = Command(
     description="Print the logs of a stack's services chronologically, each line with its task "
-    "and node. Exit with 1 if a node's lines are missing, or the stream breaks.",
+    "and node, also of removed tasks and services. Exit with 1 if a node's lines are missing, "
+    "or the stream breaks.",
     examples=(
         "skep stack logs shop",
         "skep stack logs -f --tail 10 shop web db",
+        "skep stack logs --grep timeout --since 24h --until 1h shop",
         "skep stack logs --since 10m --format json shop",
     ),
     add_arguments=_add_arguments,

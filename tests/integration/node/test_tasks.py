@@ -18,6 +18,8 @@ from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.assignments import AssignmentsMessage
 from agent.core.task_files import TaskFile
 from agent.core.task_to_container import TemplateNodeInfo
+from agent.kept_logs.keeper import TaskLogKeeper
+from agent.kept_logs.operations import KeptLogsEnv
 from agent.ports.task_storage import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from engine.containers.archive import get_archive
@@ -63,7 +65,10 @@ class WorkerHarness:
                 credential_files=FakeCredentialFiles(),
                 sockets=FakeTaskSockets(),
                 records=TaskDatabase(root / "data" / "tasks.db"),
-                logs=EngineLogs(engine),
+                logs=EngineLogs(
+                    engine,
+                    KeptLogsEnv(TaskLogKeeper(engine.settings, engine.clock), engine.store.all),
+                ),
                 clock=SystemClock(),
                 random=lambda: 0.0,
                 node=lambda: TemplateNodeInfo("n", "host", "linux", "x86_64"),

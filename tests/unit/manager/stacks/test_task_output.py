@@ -121,6 +121,14 @@ def test_silent_nodes_delay_the_rollback_only_briefly(shop: Shop) -> None:
     ]
 
 
+def test_output_of_a_removed_container_comes_from_its_kept_log(shop: Shop) -> None:
+    shop.leader.tunnels.status, shop.leader.tunnels.kept_lines = 404, ["starting", FATAL]
+
+    shop.deploy(stack(service("web", BROKEN)))
+
+    assert list_failed(shop)[0].Log == f"starting\n{FATAL}"
+
+
 def test_removed_container_does_not_stop_the_rollback(shop: Shop) -> None:
     shop.leader.tunnels.status = 404
 

@@ -36,6 +36,7 @@ TYPES_OUTSIDE_RESPONSES = {
     *("AssignedVolume", "VolumeReport", "User", "Credential", "ProviderMetadata"),  # internal
     *("AuthConfig", "ContentVersion", "GroupChange", "LoadManifestItem"),  # parts of requests
     *("NetworkingConfig", "StackSpec", "TokenSpec", "UserSpec", "_UpdateConfig"),
+    *("KeptLogSelector", "LogOptions"),  # of managers' requests to nodes
     *("LoginProvider", "LoginResponse"),  # of public operations
     *("UnlockKeyResponse", "UserStatus"),  # for administrators
 }

@@ -1,0 +1,1 @@
+"""Decisions about kept logs: their selection and their retention."""

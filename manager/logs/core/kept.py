@@ -1,0 +1,73 @@
+"""Select the kept logs that a user may read or delete, and the nodes that may hold them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.state.core.query import View
+from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
+from manager.state.queries.local_images import shares_images
+from manager.state.queries.stacks import list_services
+from skep.api.access.operation import Action, Resource
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.types.kept_logs import KeptLogSelector
+from skep.api.types.nodes import has_engine
+
+_MAX_NAMED_NODES: Final = 10
+
+
+def select_permitted(
+    rights: Rights | Unrestricted, verb: Action, kind: Resource
+) -> KeptLogSelector:
+    """Return a selector of all logs on which a user has a right."""
+    if rights is UNRESTRICTED or (stacks := rights.get_stacks(verb, kind)) is UNRESTRICTED:
+        return KeptLogSelector(is_unrestricted=True)
+    return KeptLogSelector(scopes={stack: rights.scopes.by_stack[stack].Name for stack in stacks})
+
+
+def narrow_selector(
+    view: View, permitted: KeptLogSelector, stack: str, names: Collection[str], task: str
+) -> KeptLogSelector:
+    """Apply filters. With a stack, a service's name may lack the stack's prefix."""
+    refs = frozenset([*names, *(f"{stack}_{name}" for name in names if stack)])
+    service_ids = frozenset(
+        service.id
+        for service in (list_services(view, stack) if stack else view.services)
+        if not refs or service.id in refs or service.spec.Name in refs
+        # Outside a stack, the ids only admit the logs from before their stack had a scope.
+        if stack or get_owner(service) in permitted.scopes
+    )
+    return replace(permitted, service_ids=service_ids, stack=stack, services=refs, task=task)
+
+
+def list_log_nodes(view: View, node_ids: Collection[str] = ()) -> list[Node]:
+    """Return the nodes with these ids, by default all, unless they have never run a task."""
+    nodes = filter(None, map(view.nodes.get, node_ids)) if node_ids else view.nodes
+    return [node for node in nodes if node.description.Hostname and has_engine(node.description)]
+
+
+def keeps_logs(node: Node) -> bool:
+    """Return whether a node's release keeps logs. The same release began to share images."""
+    return shares_images(node)
+
+
+def describe_missing_nodes(unavailable: Sequence[Node], outdated: Sequence[Node]) -> list[str]:
+    """Return the warnings about the nodes whose kept logs cannot be read."""
+    reasons = ("down or not connected", unavailable), ("release before 0.4.0", outdated)
+    return [
+        f"the logs of removed tasks are missing from {join_node_names(names)} ({reason})"
+        for reason, nodes in reasons
+        if (names := [node.display_name for node in nodes])
+    ]
+
+
+def join_node_names(names: Iterable[str]) -> str:
+    """Join the first few names in alphabetical order, and count the others."""
+    ordered = sorted(names)
+    more = len(ordered) - _MAX_NAMED_NODES
+    return ", ".join(ordered[:_MAX_NAMED_NODES]) + (f" and {more} more" if more > 0 else "")
