@@ -21,6 +21,7 @@ from manager.orchestrator.loop import OrchestrateLoop
 from manager.orchestrator.orphans import OrphanLoop
 from manager.orchestrator.task_reaper import ReapLoop
 from manager.outbound.metrics_provider import MetricsProvider
+from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.analysis.check_loop import AnalysisLoop
 from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
@@ -55,6 +56,7 @@ def create_service_loops(
     collector: RolloutCollector,
     open_stream: OpenStream,
     health: HealthReports,
+    verdicts: TrafficVerdicts,
     is_local_digest: Callable[[str], bool] = lambda _: False,
 ) -> Mapping[str, Loop]:
     """Return the loops of one term, by name."""
@@ -92,7 +94,7 @@ def create_service_loops(
         "secret_versions": retain_versions(SECRETS),
         "config_versions": retain_versions(CONFIGS),
         "stacks": on_demand(
-            STACK_REVISIONS, lambda: StackLoop(store, clock, now_ns, open_stream).run()
+            STACK_REVISIONS, lambda: StackLoop(store, clock, now_ns, open_stream, verdicts).run()
         ),
         "credentials": on_demand(CREDENTIALS, partial(remove_expired_credentials, store, clock)),
         "requests": RequestAnalysisLoop(store, clock, reports).run,

@@ -214,6 +214,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
                 collector,
                 env.open_stream,
                 sessions.health,
+                traffic_verdicts,
                 images.copies.has_digest,
             ),
         },

@@ -23,6 +23,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
 
     reason:      one of `TRAFFIC_REASONS`.
     started_ns:  the estimated time of the first affected request, on the store's clock.
+    last_ns:     the time of the newest affected requests; a problem outlasts them for a while.
     message:     the current figures. It has no program output, and names no other service.
     task_id:     the task with the most affected requests; "" if they reached no task.
     slow_ms:     for `SLOW_RESPONSES`, the latency above which a response counts as slow.
@@ -34,6 +35,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     message: str
     task_id: str = ""
     slow_ms: int = 0
+    last_ns: int = 0
 
 
 class TrafficVerdicts:

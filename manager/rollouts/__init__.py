@@ -2,6 +2,7 @@
 
     loop.py           advances the steps, using the state machine in core/
     analysis/         evaluates the canary's health from requests, connections and checks
+    core/release.py   holds a rollout back while another service of its stack's deploy crashes
     collector.py      collects metrics on the leader; result_loop.py persists the final values
     series/           records the traffic over time, for graphs
     notifications/    calls webhooks

@@ -19,7 +19,8 @@ from manager.orchestrator.loop import is_equivalent_for_tasks
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.failures import find_failed_tasks
-from manager.rollouts.core.machine import TaskCounts, advance
+from manager.rollouts.core.machine import TaskCounts, advance, has_step_elapsed
+from manager.rollouts.core.release import find_blocker
 from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
@@ -27,7 +28,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import ACCESS_SETTINGS, NODES, ROLLOUTS, SERVICES, TASKS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
-from manager.state.objects.rollout import Rollout
+from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import describe, desired_canaries
@@ -115,9 +116,11 @@ class RolloutLoop:
             return NEVER
         now_ns, started_s = self._now_ns(), self._clock.now_s()
         request_verdict = self._reports.evaluate_step(view, rollout, now_ns)
-        advanced, due_ns = advance(
-            rollout, replace(count_tasks(view, rollout), requests=request_verdict), now_ns
-        )
+        # A step without a duration may begin and end in one call.
+        may_end = rollout.state is RolloutState.STARTING or has_step_elapsed(rollout, now_ns)
+        blocker = find_blocker(view, rollout, now_ns) if may_end else ""
+        counts = replace(count_tasks(view, rollout), requests=request_verdict, blocker=blocker)
+        advanced, due_ns = advance(rollout, counts, now_ns)
         self._queue.cool_down(service_id, started_s, self._clock.now_s())
         if advanced is rollout:
             return max(due_ns - now_ns, 0) / SECOND_NS if due_ns else NEVER

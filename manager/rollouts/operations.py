@@ -17,6 +17,7 @@ from manager.rollouts.collector import get_rollout_metrics
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
+from manager.rollouts.core.release import check_release
 from manager.rollouts.env import RolloutsEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -124,7 +125,7 @@ async def control_rollout(
     only one of two concurrent promotions succeeds.
     state_id: the expected `StateID`, if any. Unlike the step, it also changes when a check fails.
     Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, UnseenRolloutState,
-             SmokeTestIncomplete.
+             SmokeTestIncomplete, ReleaseFailing.
     """
 
     def change(tx: Transaction) -> None:
@@ -140,6 +141,8 @@ async def control_rollout(
         updated = apply_command(rollout, command, tx.now_ns)
         if updated.step > rollout.step:
             check_smoke_test_passed(tx, rollout)
+        if updated.step > rollout.step or updated.state is RolloutState.COMPLETED:
+            check_release(tx, rollout, command)
         store_rollout(tx, updated)
 
     await env.store.update(change)

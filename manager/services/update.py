@@ -46,6 +46,7 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.backup_admission import review_service_backups
 from manager.services.core.services import check_service_spec
+from manager.services.core.spec_diff import is_same_release
 from manager.services.preauthorization import admit_image, authorize_redacted_update
 from manager.services.references import (
     authorize_secret_use,
@@ -79,6 +80,7 @@ from skep.api.cluster_errors import (
     StaleVersion,
 )
 from skep.api.labels.check import normalize_labels
+from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.services import (
     ServiceMode,
@@ -149,11 +151,18 @@ async def update_service(
         collector = env.rollout_collector()
         update_warnings = store_update(tx, service, updated, principal.author, collector)
         update_warnings += list_update_warnings(tx, service, updated)
+        update_warnings += _list_unwatched_warnings(service.spec, updated.spec)
         update_warnings += review_service_backups(tx, service.spec, updated.spec)
         return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
 
     warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)
+
+
+def _list_unwatched_warnings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    if not AUTO_ROLLBACK.read(new.Labels) or is_same_release(old, new):
+        return []
+    return [f"this update is not watched: only `skep stack deploy` follows {AUTO_ROLLBACK}"]
 
 
 def _restore_hidden_values(

@@ -12,6 +12,8 @@
     core/restores.py        wait for the restore of a lost volume that a new service loads
     transitions.py          start a revision; carry out the state machine's decisions
     loop.py                 run the state machine (core/machine.py) on the leader
+    core/watch.py           judge a release in the minutes after its deploy; watcher.py runs this,
+                            and watch.py rolls the release back
     core/hotfix.py          let a new deploy supersede the one in progress
     core/exited_servers.py  distinguish a server that has exited from a completed command
     task_output.py          read the last output of failed tasks; core/masking.py hides secrets
@@ -22,6 +24,8 @@ Invariants:
 - A deploy's changes are all validated in one transaction. Each step's changes are committed
   atomically with the revision that can undo them, and a rollback undoes all steps in one
   transaction. Nothing depends on the client or on a leader's in-memory state.
+- Only a stack's newest revision is watched, and only once, so an automatic rollback never undoes
+  a later command, or another rollback.
 - A stack's objects are those with Docker's namespace label, whichever command created them.
 - Revisions refer to secrets by id. They hold a new version's data only while its step is pending.
 """

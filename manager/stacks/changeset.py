@@ -42,6 +42,7 @@ class Changeset:
     replaced:    the in-progress deploy that this one supersedes.
     steps:       the steps of a multi-step deploy.
     target:      the stack's final state, if some writes are deferred to later steps.
+    cause:       why a deploy is undone, for the rollouts that this aborts.
     """
 
     tx: Transaction
@@ -65,6 +66,7 @@ class Changeset:
     project: StackProject | None = field(init=False)
     steps: list[DeployStep] = field(default_factory=list)
     target: StackSnapshot | None = None
+    cause: str = ""
 
     def __post_init__(self) -> None:
         # Read this first: after any write, a new stack looks as if Docker had created it.

@@ -1,4 +1,4 @@
-"""Advance the deploys of stacks, and expire the record of a first deploy that has failed."""
+"""Advance deploys and watch periods, and expire the record of a first deploy that has failed."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import structlog
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
+from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.stacks.core.backups import has_unstarted_backups, list_failed_commands, start_backups
 from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
 from manager.stacks.core.machine import advance
@@ -17,6 +18,7 @@ from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import list_leftover_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
+from manager.stacks.watcher import CHECK_INTERVAL_NS, ReleaseWatcher
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, SERVICES, STACK_REVISIONS, TASKS, VOLUME_OPERATIONS
@@ -49,7 +51,9 @@ class StackLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         open_stream: OpenStream,
+        verdicts: TrafficVerdicts,
     ) -> None:
+        self._watcher = ReleaseWatcher(store, clock, now_ns, open_stream, verdicts)
         self._open_stream = open_stream
         self._store = store
         self._clock = clock
@@ -100,10 +104,12 @@ class StackLoop:
         revision = find_latest(view, stack)
         if revision is None or revision.state.is_final:
             self._active_stacks.discard(stack)
-            if revision is not None and not list_services(view, stack):
-                await self._expire(stack, revision.progress_ns + EMPTY_STACK_RETENTION_NS - now_ns)
+            if revision is not None:
+                await self._reconcile_ended(view, revision, now_ns)
             return
         self._active_stacks.add(stack)
+        if revision.watch_ns and revision.watch is None:
+            await self._watcher.record_earlier_errors(revision)
         if has_unstarted_backups(view, revision):
             await self._store.update(partial(start_backups, stack=stack))
         services = assess_deploy(view, revision, now_ns)
@@ -124,6 +130,15 @@ class StackLoop:
                 partial(advance_deploy, stack=stack, failed_tasks=failed_tasks)
             )
             self._queue.add(stack)
+
+    async def _reconcile_ended(self, view: View, revision: StackRevision, now_ns: int) -> None:
+        stack = revision.stack
+        if revision.is_watched:
+            self._wake_in(stack, CHECK_INTERVAL_NS)
+            await self._watcher.record_earlier_errors(revision)
+            await self._watcher.check(revision)
+        elif not list_services(view, stack):
+            await self._expire(stack, revision.progress_ns + EMPTY_STACK_RETENTION_NS - now_ns)
 
     async def _expire(self, stack: str, remaining_ns: int) -> None:
         if remaining_ns > 0:

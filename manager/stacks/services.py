@@ -131,7 +131,7 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     restored = tx.services.update(restored)
     record_revision(tx, service, restored, changeset.author)
     if rollout is not None:
-        supersede_rollout(tx, restored, rollout)
+        supersede_rollout(tx, restored, rollout, changeset.cause)
     changeset.record("service", spec.Name, "update", fields)
     changeset.watch(service.id)
 

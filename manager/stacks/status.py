@@ -14,7 +14,7 @@ from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
 from manager.state.core.query import View
 from manager.state.objects.service import Service
-from manager.state.objects.stack import StackRevision
+from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.stacks import NoSuchStack, find_latest, list_revisions, list_services
 from manager.tasks.index_cache import TaskIndexCache
 from skep.api.errors import NotFound
@@ -26,6 +26,7 @@ from skep.api.types.stacks import (
     StackHistoryEntry,
     StackServiceStatus,
     StackStatus,
+    WatchStatus,
 )
 from skep.process.times import to_api_time
 
@@ -174,4 +175,14 @@ def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
             if (container := saved.spec.TaskTemplate.ContainerSpec)
         },
         Phase=None if step is None else step.phase,
+        Watch=None if revision.watch is None else _to_watch_status(revision.watch),
+    )
+
+
+def _to_watch_status(watch: WatchPeriod) -> WatchStatus:
+    return WatchStatus(
+        State=watch.state,
+        StartedAt=to_api_time(watch.started_ns),
+        EndsAt=to_api_time(watch.ends_ns),
+        Reason=watch.reason,
     )

@@ -22,6 +22,8 @@ from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
+from manager.stacks.core.watch import begin_watch, end_watch, with_release_checks
+from manager.stacks.credentials import with_deployed_secrets
 from manager.stacks.phases import write_step
 from manager.stacks.secrets_and_configs import get_kind
 from manager.state.core.secret_references import list_secret_and_config_ids
@@ -33,7 +35,7 @@ from manager.state.queries.secret_versions import get_original_name, is_older_ve
 from manager.state.queries.stacks import find_latest, list_referring_revisions, list_services
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
-from skep.api.types.stacks import DeployState, FailedTask
+from skep.api.types.stacks import DeployState, FailedTask, WatchState
 
 _ROLLBACK_AUTHOR = "failed deploy"
 
@@ -46,6 +48,9 @@ def start_revision(
     If other commands changed the stack, that state is recorded first, as a rollback target.
     """
     tx, stack = changeset.tx, changeset.stack
+    if (latest := find_latest(tx, stack)) and latest.is_watched:
+        reason = "a newer deploy or a rollback has begun"
+        store_revision(tx, latest, end_watch(latest, WatchState.CANCELLED, reason, tx.now_ns))
     if replaced := changeset.replaced:
         store_revision(tx, replaced, mark_superseded(replaced, changeset.author, tx.now_ns))
     elif (
@@ -82,6 +87,7 @@ def start_revision(
         project=changeset.project,
         next_steps=changeset.steps,
     )
+    revision = with_release_checks(tx, revision, replaced)
     return add_revision(tx, take_over(tx, replaced, revision) if replaced else revision)
 
 
@@ -111,6 +117,11 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
     if not revision.state.is_final:
         tx.stack_revisions.update(revision)
         return
+    if before.state.is_final:  # its watch period has ended
+        tx.stack_revisions.update(_without_deploy_state(revision))
+        return
+    if revision.state is DeployState.DEPLOYED and revision.watch_ns:
+        revision = begin_watch(tx, with_deployed_secrets(tx, revision))
     # Update the revision first: its references would block the cleanup from removing secrets.
     stored = tx.stack_revisions.update(_without_deploy_state(revision))
     trim_history(tx, revision.stack)
@@ -140,6 +151,7 @@ def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
     changeset = Changeset(
         tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_authorize_writes, tx, revision)
     )
+    changeset.cause = revision.reason if revision.judges_release else ""
     names = list_written_services(revision)
     written = {name: saved for name, saved in revision.baseline.services.items() if name in names}
     baseline = replace(revision.baseline, services=written)
@@ -155,16 +167,22 @@ def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
 
 def _without_deploy_state(revision: StackRevision) -> StackRevision:
     is_deployed = revision.state is DeployState.DEPLOYED
-    return replace(
+    revision = replace(
         without_next_steps(revision),
         snapshot=revision.snapshot if is_deployed else StackSnapshot(),
-        baseline=StackSnapshot(),
         watched=[],
         ready_ids=[],
+        pruned_ids=[],
+    )
+    if revision.is_watched:  # its rollback needs the rest
+        return revision
+    return replace(
+        revision,
+        baseline=StackSnapshot(),
         created_ids=[],
         inherited_names=[],
-        pruned_ids=[],
         entitlements=None,
+        known_failures={},
     )
 
 

@@ -200,6 +200,13 @@ TOP_TRAFFIC: Final = BehaviorChange(
     "adds the columns REQ/S, ERRORS and P95",
     level=CompatibilityLevel.V0_4,
 )
+WHOLE_RELEASES: Final = BehaviorChange(
+    "a stack's canary, while another service of its deploy crashes",
+    "goes on until a slot has crashed three times",
+    "waits and refuses a promotion after one crash, and is aborted after two, or after a kill for "
+    "lack of memory",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

@@ -70,6 +70,7 @@ class Agent:
 
     crashes: returns whether an image's tasks fail. errors: the manager's mistakes seen so far.
     planned_exits: by image, the seconds that its tasks run, and the state in which they end.
+    exit_errors: by image, the error with which its tasks fail.
     """
 
     def __init__(self, node_id: str, crashes: Callable[[str], bool]) -> None:
@@ -88,6 +89,7 @@ class Agent:
         self.slow_images: set[str] = set()
         self.disk = Disk()
         self.planned_exits: dict[str, tuple[float, TaskState]] = {}
+        self.exit_errors: dict[str, str] = {}
         self._crashes = crashes
         self._assigned: dict[AssignmentKey, AssignedObject] = {}
         self._unreported: dict[str, None] = {}
@@ -112,6 +114,10 @@ class Agent:
         for task_id, container in self.containers.items():
             if container.state is state:
                 self._enter(task_id, end_state)
+
+    def fail(self, task_id: str) -> None:
+        """Let one container fail."""
+        self._enter(task_id, S.FAILED)
 
     def end_leases(self) -> None:
         """Ask for a successor for each running container, as before a lease's maximum age."""
@@ -263,6 +269,9 @@ class Agent:
         container.state, container.timer = state, None
         if state in (S.READY, S.STARTING):
             container.status = ContainerStatus(ContainerID=task_id)
+        if state is S.FAILED and self.exit_errors:
+            image = self._assigned[AssignedTask, task_id].Spec.ContainerSpec.Image
+            container.error = self.exit_errors.get(image, "")
         if state is S.RUNNING and then is None:
             then = self._planned_exit(self._assigned[AssignedTask, task_id])
         if then is not None:

@@ -16,6 +16,7 @@ from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.loop import DispatchLoop
 from manager.dispatcher.overlays import OverlayLoop
 from manager.leader.service_loops import create_service_loops
+from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.collector import RolloutCollector
@@ -71,6 +72,7 @@ class Leader(SmallCluster):
         self.reports = GatewayReports()
         collector = RolloutCollector(self.reports, self.sessions.connections, CheckResultCache())
         self.env = replace(self.env, rollout_collector=lambda: collector)
+        self.verdicts = TrafficVerdicts()
         loops = create_service_loops(
             store,
             clock,
@@ -78,6 +80,7 @@ class Leader(SmallCluster):
             collector,
             self.tunnels.open,
             self.sessions.health,
+            self.verdicts,
             lambda digest: self.is_local_digest(digest),  # noqa: PLW0108 - tests replace it later
         )
         autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)

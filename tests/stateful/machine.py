@@ -23,6 +23,7 @@ from manager.nodes.operations import update_node
 from manager.orchestrator.claims.operations import ClaimInUse, release_claim
 from manager.orchestrator.drain.operations import drain_node
 from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.core.release import ReleaseFailing
 from manager.rollouts.operations import control_rollout
 from manager.secrets.operations import create_object, remove_object
 from manager.secrets.rollback import roll_back_secret_or_config
@@ -614,7 +615,8 @@ class ClusterMachine(RuleBasedStateMachine):
                     if invariants.has_no_replicas(service)
                     else RolloutCommand.PROMOTE
                 )
-                self.cluster.call(control_rollout(self.cluster.env, service.id, command))
+                steering = control_rollout(self.cluster.env, service.id, command)
+                self.attempt(steering, ReleaseFailing)
 
     # Properties
 

@@ -42,6 +42,7 @@ from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
+from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
 
 # About 12,000 task updates fit in a Raft entry. The orchestrator stops any tasks beyond this limit.
@@ -110,15 +111,16 @@ def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -
     return tx.rollouts.update(replace(rollout, analysis=new_analysis, failed_checks=failed_checks))
 
 
-def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> int:
-    """End a rollout because its service was changed.
+def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout, cause: str = "") -> int:
+    """End a rollout because its service was changed. `cause` says why it was changed back.
 
     Returns the stable revision for the next rollout: the canary revision if it was receiving all
     traffic, otherwise the old stable revision. Returns 0 if the service was reverted to its stable
     spec.
     """
     if has_same_tasks(service.spec, get_revision(tx, service, rollout.stable).spec):
-        _end_rollout(tx, service, rollout, RolloutState.ABORTED, "the service was changed back")
+        reason = sanitize_line(cause) or "the service was changed back"
+        _end_rollout(tx, service, rollout, RolloutState.ABORTED, reason)
         _report_rollback_completed(tx, service.id)
         return 0
     has_all_traffic = rollout.share == FULL_SHARE

@@ -8,6 +8,7 @@ Each step *holds* a *share* (the canary weight) for its duration. A *gate* is a 
 duration, which waits for manual promotion. The canary tasks keep their traffic at a gate, so they
 are still monitored. While *baking*, the canary has all traffic, and the stable tasks keep running.
 If there is a smoke test, the first step sends the canary no traffic, and lasts until it passes.
+In a stack's deploy, no step ends while another service of the release is failing (release.py).
 The functions are pure: the leader's loop passes in the task counts, and stores the result.
 """
 
@@ -50,12 +51,14 @@ class TaskCounts(Struct, frozen=True, kw_only=True):
     For a global service, both numbers count nodes.
     failure: describes the first failed canary task; "" for none.
     requests: the verdict on the HTTP requests of the step. It is pending until the step ends.
+    blocker: describes a failing service of the same release, for which the step's end waits.
     """
 
     replicas: int
     ready: int
     failure: str = ""
     requests: Verdict = Verdict()
+    blocker: str = ""
 
 
 class RolloutCommand(StrEnum):
@@ -229,7 +232,7 @@ def _advance_baking(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[
     due_ns = _step_end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
-    if transition := _wait_for_requests(rollout, counts.requests, now_ns):
+    if transition := _extend_step(rollout, counts, now_ns):
         return transition
     if _awaits_analysis(rollout):
         return rollout, 0  # wait until the analysis has a result
@@ -252,7 +255,7 @@ def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple
     next_rollout = (
         rollout if _awaits_analysis(rollout) else _start_step(rollout, rollout.step + 1, now_ns)
     )
-    return _wait_for_requests(rollout, counts.requests, now_ns) or (next_rollout, 0)
+    return _extend_step(rollout, counts, now_ns) or (next_rollout, 0)
 
 
 def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
@@ -266,6 +269,17 @@ def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
         and step.share < FULL_SHARE
     )
     return (is_timed or rollout.state is RolloutState.BAKING) and now_ns >= _step_end_ns(rollout)
+
+
+def _extend_step(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int] | None:
+    """Extend a step that has elapsed, for its release or its requests; None if it may end."""
+    if counts.blocker and not counts.requests.failure:
+        reason = sanitize_line(f"{rollouts.WAITING_FOR_RELEASE} {counts.blocker}")
+        waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
+        return waiting, now_ns + _POLL_INTERVAL_NS
+    if rollout.reason.startswith(rollouts.WAITING_FOR_RELEASE):
+        return replace(rollout, reason=""), 0
+    return _wait_for_requests(rollout, counts.requests, now_ns)
 
 
 def _wait_for_requests(

@@ -27,6 +27,7 @@ def find_new_crash_loop(
             # may not have been ready yet.
             and crashes.last_ns - crashes.longest_run_ns > revision.progress_ns
             and task.spec == service.spec.TaskTemplate
+            and crashes.error not in revision.known_failures.get(service.spec.Name, ())
             and not has_outlasted(task, crashes, now_ns)
         ):
             return None if find_wait(view, service).reason else crashes

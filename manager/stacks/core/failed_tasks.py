@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from manager.dispatcher.core.member_names import get_container_id
 from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
 from manager.stacks.core.progress import ServiceProgress, get_error, list_failures
+from manager.stacks.core.watch import TrafficProblems
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
@@ -67,6 +68,20 @@ def select_failed_tasks(
         unrecorded = [task for task in newest if task.name not in recorded_names]
         tasks += unrecorded[:_MAX_TASKS_PER_SERVICE]
     return tasks[:MAX_TASKS]
+
+
+def select_watched_tasks(
+    view: View, revision: StackRevision, service_id: str, problems: TrafficProblems
+) -> list[Task]:
+    """Return the tasks whose output may explain the failure of a service in the watch period."""
+    if not service_id:
+        return []
+    crashed = select_failed_tasks(
+        view, revision, [ServiceProgress(service_id, "", ServiceState.FAILED)]
+    )
+    erring = (view.tasks.get(problem.task_id) for problem in problems.get(service_id, ()))
+    tasks = [*(task for task in erring if task and get_container_id(task)), *crashed]
+    return [*{task.id: task for task in tasks}.values()][:_MAX_TASKS_PER_SERVICE]
 
 
 def _find_stuck_task(view: View, revision: StackRevision, service_id: str) -> list[Task]:

@@ -5,7 +5,9 @@
       └─ failure, deadline ─► ROLLING_BACK ─ all ready ─► ROLLED_BACK
                                    └─ failure, deadline ─► ROLLBACK_FAILED
 
-    any state ─ another command replaces or removes a service ─► SUPERSEDED
+    DEPLOYED ─ the release fails in its watch period (watch.py) ─► ROLLING_BACK
+
+    any state in progress ─ another command replaces or removes a service ─► SUPERSEDED
 
 While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each step has a phase:
 
@@ -15,7 +17,8 @@ While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each ste
 Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
 
 Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
-undo the deploy. The functions are pure: transitions.py performs a transition's side effects.
+undo the deploy. Only its own crashes still fail it (rollouts/core/crashes.py). The functions are
+pure: transitions.py performs a transition's side effects.
 """
 
 from __future__ import annotations
@@ -58,7 +61,9 @@ def advance(
         return fail(revision, _describe(failed), now_ns, unready), 0
     if ready_ids != revision.ready_ids:
         return replace(revision, ready_ids=ready_ids, progress_ns=now_ns), 0
-    return _wait(revision, unready, now_ns)
+    revision, due_ns = _wait(revision, unready, now_ns)
+    wake_times_ns = (s.wake_ns for s in services if s.state is ServiceState.READY)
+    return revision, min(filter(None, (due_ns, *wake_times_ns)), default=0)
 
 
 def fail(
@@ -81,22 +86,26 @@ def without_next_steps(revision: StackRevision) -> StackRevision:
 
 
 def to_stack_event(event: StoreEvent) -> ObjectEvent | None:
-    """Return an event whose action is the revision's new state; None if the state is unchanged."""
+    """Return an event for a new state of a revision or of its watch period; else None."""
     revision: StackRevision = event.object
     # Emit no event for a revision created in a final state: it only records out-of-band changes.
     is_unchanged = (
         revision.state.is_final if event.old is None else event.old.state is revision.state
     )
+    action, reason = revision.state.value, revision.reason
     if is_unchanged:
-        return None
+        was_watched = event.old is not None and event.old.is_watched
+        if revision.watch is None or revision.is_watched or not was_watched:
+            return None
+        action, reason = f"watch_{revision.watch.state}", revision.watch.reason
     attributes = {
         "name": revision.stack,
         "revision": str(revision.number),
         "author": revision.author,
-        "reason": revision.reason,
+        "reason": reason,
     }
     non_empty = {key: value for key, value in attributes.items() if value}
-    return ObjectEvent("stack", revision.state.value, revision.stack, non_empty)
+    return ObjectEvent("stack", action, revision.stack, non_empty)
 
 
 def _has_step_ended(revision: StackRevision, unready: Sequence[ServiceProgress]) -> bool:

@@ -17,7 +17,9 @@ from manager.orchestrator.core.reload_progress import get_ready_ns, is_reloading
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
+from manager.rollouts.core.crashes import judge_crashes
 from manager.rollouts.core.failures import died_with_node
+from manager.rollouts.core.release import has_new_tasks
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.backups import iter_backup_progress
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavailable
@@ -75,6 +77,8 @@ def assess_deploy(
     if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
         services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
     services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
+    if revision.judges_release and any(active_rollout(view, s.id) for s in services):
+        services = [_judge_beside_rollout(view, revision, s, now_ns) for s in services]
     services += _iter_pending_services(view, revision, now_ns)
     return _with_backups(view, revision, services) if revision.backups else services
 
@@ -235,6 +239,25 @@ def _check_crash_loop(
         message=f"its tasks keep failing: {crashes.error}",
         errors=_describe_errors(view, list_failures(view, revision, service)),
     )
+
+
+def _judge_beside_rollout(
+    view: View | Transaction, revision: StackRevision, progress: ServiceProgress, now_ns: int
+) -> ServiceProgress:
+    """Judge a service by its crashes while another service of the release is in its rollout."""
+    if progress.state not in (ServiceState.READY, ServiceState.STARTING):
+        return progress
+    service = view.services.require(progress.id)
+    if active_rollout(view, service.id) or not has_new_tasks(revision, service):
+        return progress
+    verdict = judge_crashes(view, revision, service, now_ns)
+    if verdict.failure:
+        errors = _describe_errors(view, list_failures(view, revision, service))
+        return replace(progress, state=ServiceState.FAILED, message=verdict.failure, errors=errors)
+    if verdict.inconclusive:
+        message = f"holds the rollout back: {verdict.inconclusive}"
+        return replace(progress, message=message, wake_ns=now_ns + SECOND_NS)
+    return progress
 
 
 def _assess_later_change(

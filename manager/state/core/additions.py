@@ -68,6 +68,10 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "commit": 4,
         "defaults": 4,
         "project": 4,
+        "judges_release": 4,
+        "known_failures": 4,
+        "watch_ns": 4,
+        "watch": 4,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},
     Task: {

@@ -21,6 +21,7 @@ from skep.api.types.stacks import (
     StackDefaults,
     StackDeployRequest,
     StackProject,
+    WatchState,
 )
 
 
@@ -103,6 +104,18 @@ class DeployStep(Struct, frozen=True, gc=False):
     backups: list[DeployBackup] = field(default_factory=list)
 
 
+class WatchPeriod(Struct, frozen=True, kw_only=True, gc=False):
+    """The time after a successful deploy in which a failure rolls the release back.
+
+    ends_ns:  the planned end while the period lasts, and then the actual end.
+    """
+
+    started_ns: int
+    ends_ns: int
+    state: WatchState = WatchState.WATCHING
+    reason: str = ""
+
+
 class StackRevision(StoredObject, frozen=True, kw_only=True):
     """One deploy of a stack. `number` counts the stack's revisions from 1.
 
@@ -113,8 +126,12 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     project:   client-supplied metadata about the stack's files; also kept if the deploy fails.
     step:      the step that the deploy is in, or ended in; None for a single-step deploy, and
                before the first step of a multi-step deploy.
+    judges_release:  a rollout waits, and fails, for the other services of the deploy.
+    watch_ns:  the length of the watch period that follows a success; 0 for none.
+    watch:     that period, once it has begun.
 
-    The other fields are cleared when the deploy ends:
+    The other fields are cleared when the deploy ends. Those that a rollback needs are kept until
+    the end of the watch period:
 
     baseline:     the objects as they were before the deploy, excluding unchanged services.
     next_steps:   the steps that have not begun.
@@ -122,6 +139,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     ready_ids:    the watched services that have become ready.
     created_ids:  the objects that the deploy has created, and that a rollback removes.
     inherited_names:  services written by a superseded deploy, which a rollback also restores.
+                  In the watch period, all services that the deploy has written or pruned.
+    known_failures:  by service name, the errors that a service had before the deploy.
     pruned_ids:   the objects to remove once the deploy has succeeded.
     entitlements: the author's permissions, checked at each later write; None if unrestricted.
     confinement:  the task restrictions for services that a restricted user creates or updates.
@@ -154,6 +173,15 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     step: DeployStep | None = None
     next_steps: list[DeployStep] = field(default_factory=list)
     confinement: Confinement = Confinement.NONE
+    judges_release: bool = False
+    known_failures: dict[str, list[str]] = field(default_factory=dict)
+    watch_ns: int = 0
+    watch: WatchPeriod | None = None
+
+    @property
+    def is_watched(self) -> bool:
+        """Whether the revision is in its watch period."""
+        return self.watch is not None and self.watch.state is WatchState.WATCHING
 
     @property
     def pulls(self) -> list[ImagePull]:

@@ -6,11 +6,16 @@ import argparse
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus
+from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus, WatchState
 from skep.client.command import Command, UsageError
 from skep.client.commands.stack_format import format_result, format_service_state
 from skep.client.commands.stack_notes import format_note_cells, format_notes
-from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
+from skep.client.commands.stack_watch import (
+    WAIT_HELP,
+    add_stable_flag,
+    add_wait_flags,
+    watch_deploy,
+)
 from skep.client.connection.api_client import api_path, connect
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
@@ -42,8 +47,17 @@ def _format_revision(revision: StackHistoryEntry) -> Sequence[str]:
         revision.State.replace("_", " "),
         format_time(revision.CreatedAt),
         revision.Author or "-",
-        revision.Reason or revision.Summary,
+        _describe_revision(revision),
     )
+
+
+def _describe_revision(revision: StackHistoryEntry) -> str:
+    watch = revision.Watch
+    if revision.Reason or watch is None:
+        return revision.Reason or revision.Summary
+    if watch.State is WatchState.WATCHING:
+        return f"{revision.Summary} (watched until {format_time(watch.EndsAt)})"
+    return f"{revision.Summary} (watch {watch.State}{watch.Reason and f': {watch.Reason}'})"
 
 
 def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
@@ -78,6 +92,7 @@ def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
         "--revision", type=int, metavar="N", help="show this revision instead of the newest"
     )
     add_wait_flags(parser)
+    add_stable_flag(parser)
     add_format_flags(parser, quiet_help="print only the state; while waiting, only failures")
 
 
@@ -86,7 +101,7 @@ def _show_status(args: argparse.Namespace) -> int:
         raise UsageError("--revision needs a revision number: they count from 1")
     api, number = connect(args), args.revision or 0
     path, query = api_path("stacks", args.stack), {"revision": number} if number else {}
-    if args.watch or args.until_paused or args.timeout is not None:
+    if args.watch or args.until_paused or args.until_stable or args.timeout is not None:
         if number:  # the wait would mistake a missing revision for a removed stack
             api.get(path, StackStatus, query=query)
         return watch_deploy(api, args, args.stack, number)

@@ -50,7 +50,12 @@ from skep.client.commands.stack_secrets import (
     redact_result,
     require_keep_secrets_support,
 )
-from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
+from skep.client.commands.stack_watch import (
+    WAIT_HELP,
+    add_stable_flag,
+    add_wait_flags,
+    watch_deploy,
+)
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.connection.node import is_change_disabled, require_flag_support
 from skep.client.credentials import find_registry_auth
@@ -225,11 +230,14 @@ def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
     )
     add_commit_flag(parser)
     _add_progress_arguments(parser)
+    add_stable_flag(parser)
 
 
 def _deploy(args: argparse.Namespace) -> int:
     if args.plan == "":  # an unset shell variable must not disable the plan check
         raise UsageError("--plan needs the id that `skep stack plan -q` prints")
+    if args.until_stable and args.detach:
+        raise UsageError("--until-stable waits, so --detach excludes it")
     api = connect(args)
     request, loaded, builds = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
@@ -322,7 +330,9 @@ def _start_and_wait(
             *format_changes(response.Changes),
             f"{action} revision {response.Revision} of stack {stack}.",
         ]
-    if response.IsUnchanged or args.detach:
+    # A repeated deploy of a release that is still watched waits too.
+    waits_anyway = getattr(args, "until_stable", False)
+    if (response.IsUnchanged and not waits_anyway) or args.detach:
         print_object(args, response, [] if args.quiet else lines)
         return ExitCode.OK
     if not args.quiet and not args.format:

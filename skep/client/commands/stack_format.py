@@ -23,8 +23,11 @@ from skep.api.types.stacks import (
     StackRollbackPlan,
     StackServiceStatus,
     TaskForecast,
+    WatchState,
+    WatchStatus,
 )
 from skep.client.output.terminal import Color, colored
+from skep.client.times import format_time
 
 _ACTION_SYMBOLS: Mapping[str, tuple[str, Color]] = {
     "create": ("+", "green"),
@@ -119,7 +122,19 @@ def format_result(
     """Return the state of a revision with its reason, and its failed tasks."""
     text = format_state(stack, revision)
     headline = f"{text}: {revision.Reason}" if revision.Reason else f"{text}."
-    return [headline, *_format_failures(revision, tasks)]
+    watch = revision.Watch if revision.State is DeployState.DEPLOYED else None
+    watch_lines = [] if watch is None else [_format_watch(watch)]
+    return [headline, *watch_lines, *_format_failures(revision, tasks)]
+
+
+def _format_watch(watch: WatchStatus) -> str:
+    end = format_time(watch.EndsAt)
+    return {
+        WatchState.WATCHING: f"It is watched until {end}, and is rolled back if it fails.",
+        WatchState.PASSED: f"It passed its watch period at {end}.",
+        WatchState.FAILED: f"It failed in its watch period, at {end}: {watch.Reason}",
+        WatchState.CANCELLED: f"Its watch period was cancelled at {end}: {watch.Reason}",
+    }[watch.State]
 
 
 def format_service_state(service: StackServiceStatus) -> str:
@@ -158,7 +173,7 @@ def _format_value(path: str, text: str | None) -> str:
 def _format_failures(revision: StackHistoryEntry, tasks: Sequence[FailedTask]) -> Iterator[str]:
     """Yield details of a revision's failed tasks and errors, omitting duplicate error messages."""
     names = {task.Name for task in tasks}
-    shown_errors = [revision.Reason]
+    shown_errors = [revision.Reason, revision.Watch.Reason if revision.Watch else ""]
 
     def format_error_line(subject: str, error: str) -> str:
         is_new = not any(error in text for text in shown_errors)

@@ -10,7 +10,14 @@ from functools import partial
 
 from skep.api.compatibility import DEPLOY_LOG
 from skep.api.errors import NotFound
-from skep.api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
+from skep.api.labels.table.rollouts import AUTO_ROLLBACK
+from skep.api.types.stacks import (
+    DeployState,
+    ServiceState,
+    StackServiceStatus,
+    StackStatus,
+    WatchState,
+)
 from skep.client.commands.stack_format import format_result, format_service_state, format_state
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.node import fetch_compatibility_level
@@ -28,6 +35,9 @@ WAIT_HELP = (
 )
 _PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
 _AUTH_HINT = "For a private registry, run `docker login`, and deploy with --with-registry-auth."
+_UNWATCHED_NOTE = (
+    f"It has no watch period: that needs the label {AUTO_ROLLBACK}, and an earlier release."
+)
 
 
 def add_wait_flags(parser: argparse.ArgumentParser) -> None:
@@ -40,6 +50,15 @@ def add_wait_flags(parser: argparse.ArgumentParser) -> None:
     add_timeout_flag(parser)
 
 
+def add_stable_flag(parser: argparse.ArgumentParser) -> None:
+    """Add the flag that extends a wait over the watch period."""
+    parser.add_argument(
+        "--until-stable",
+        action="store_true",
+        help=f"also wait for the watch period of {AUTO_ROLLBACK}, and fail unless it passes",
+    )
+
+
 def watch_deploy(
     api: ApiClient,
     args: argparse.Namespace,
@@ -49,7 +68,8 @@ def watch_deploy(
 ) -> ExitCode:
     """Watch a revision (by default the newest), and return OK if it ends in the state `goal`."""
     watch = _DeployWatch(api, args, stack, number, goal)
-    on_timeout = f"the deploy continues: see `skep stack status --watch {stack}`"
+    flag = "--until-stable" if watch.until_stable else "--watch"
+    on_timeout = f"the deploy continues: see `skep stack status {flag} {stack}`"
     exit_code = wait(args, watch.poll, on_timeout=on_timeout)
     if watch.result and exit_code is not ExitCode.OK:
         print_error("\n".join(watch.result))
@@ -68,6 +88,7 @@ class _DeployWatch:
         self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
     ) -> None:
         self.result: list[str] = []
+        self.until_stable: bool = getattr(args, "until_stable", False)
         self._api = api
         self._stack = stack
         self._number = number
@@ -106,13 +127,17 @@ class _DeployWatch:
             errors = [revision.Reason, *revision.Errors]
             is_pull_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
             self.result = [*summary, *hints, *([_AUTH_HINT] if is_pull_denied else [])]
+            if self.until_stable and revision.State is DeployState.DEPLOYED and not revision.Watch:
+                self.result.append(_UNWATCHED_NOTE)
         elif revision.State is DeployState.ROLLING_BACK:
             self.result = summary  # printed if the wait ends before the rollback finishes
             headlines = [f"{format_state(self._stack, revision)}."]
+        elif revision.State is DeployState.DEPLOYED:  # in its watch period
+            hints = summary
         elif revision.Phase and revision.State is not DeployState.PAUSED:
             headlines = [f"Phase: {revision.Phase}"]
-        is_paused = exit_code is None and revision.State is DeployState.PAUSED
-        self._show(progress, status, revision.State, headlines, hints if is_paused else [])
+        is_idle = exit_code is None and revision.State in (DeployState.PAUSED, DeployState.DEPLOYED)
+        self._show(progress, status, revision.State, headlines, hints if is_idle else [])
         return exit_code
 
     def _show(
@@ -146,6 +171,13 @@ class _DeployWatch:
         return self._has_timed_log
 
     def _get_exit_code(self, status: StackStatus, state: DeployState) -> ExitCode | None:
+        watch = status.Revision and status.Revision.Watch
+        if state is DeployState.DEPLOYED and watch is not None:
+            if self.until_stable and watch.State is WatchState.WATCHING:
+                return None
+            is_cancelled = self.until_stable and watch.State is WatchState.CANCELLED
+            if is_cancelled or watch.State is WatchState.FAILED:
+                return ExitCode.FAILED
         if state.is_final:
             return ExitCode.OK if state is self._target_state else ExitCode.FAILED
         if any(service.State is ServiceState.HALTED for service in status.Services):

@@ -14,13 +14,13 @@ from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_comm
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
-from manager.state.objects.stack import StackRevision
+from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.rollouts import describe, is_halted, is_latest_update, is_paused_manually
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus
-from skep.api.types.stacks import DeployState
-from skep.process.times import from_api_time
+from skep.api.types.stacks import DeployState, WatchState
+from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
@@ -94,6 +94,8 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
             level, reason, text = Level.ERROR, "rollback-failed", "failed, and so did its rollback"
         case DeployState.ROLLED_BACK if is_recent(revision.progress_ns, now_ns):
             level, reason, text = Level.WARNING, "deploy-rolled-back", "was rolled back"
+        case DeployState.DEPLOYED if revision.watch is not None:
+            return _report_watch(revision, revision.watch, now_ns)
         case _:
             return None
     message = f"revision {revision.number} {text}"
@@ -101,3 +103,17 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
     message += f": {revision.reason}" if revision.reason else ""
     command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
     return FindingSubject("stack", revision.stack).report(level, reason, message, command)
+
+
+def _report_watch(revision: StackRevision, watch: WatchPeriod, now_ns: int) -> Finding | None:
+    subject, title = FindingSubject("stack", revision.stack), f"revision {revision.number}"
+    if watch.state is WatchState.WATCHING:
+        end = to_api_time(watch.ends_ns // SECOND_NS * SECOND_NS)
+        message = f"{title} is deployed, and is rolled back if it fails before {end}"
+        command = f"skep stack status --until-stable {revision.stack}"
+        return subject.report(Level.PROGRESS, "watching", message, command)
+    if watch.state is WatchState.FAILED and is_recent(watch.ends_ns, now_ns):
+        message = f"{title} failed after its deploy: {watch.reason}"
+        command = f"skep stack status {revision.stack}"
+        return subject.report(Level.ERROR, "release-failed", message, command)
+    return None

@@ -18,11 +18,14 @@ from skep.api.labels.value_types import (
     duration,
     integer,
     match,
+    or_off,
     parse_duration,
     sequence,
 )
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 ROLLOUTS: Final = Topic("rollouts", "rollouts.md", "skep.rollout.")
+AUTOMATIC_ROLLBACKS: Final = Topic("automatic rollbacks", "stacks.md")
 
 FULL_SHARE: Final = 100
 # Sentinel values for the number of canary tasks. The label value `match` keeps that number
@@ -139,4 +142,21 @@ ROLLOUT_ON_FAIL: Final = Label(
     default="abort",
     needs=(NEEDS_STRATEGY,),
     help="The action on failure. `pause` keeps the new tasks, without traffic, for inspection.",
+)
+AUTO_ROLLBACK: Final = Label(
+    name="skep.auto-rollback",
+    type=or_off(duration("10s", "24h", "10m"), 0),
+    topic=AUTOMATIC_ROLLBACKS,
+    since="0.4.0",
+    access=Access.USER,
+    default="off",
+    needs=(
+        Prerequisite(
+            "a stack that `skep stack deploy` deploys",
+            lambda labels: NAMESPACE_LABEL in labels,
+            is_required=False,
+        ),
+    ),
+    help="How long a release is watched after its deploy. If its tasks crash or its error rate "
+    "rises, the whole stack is rolled back. The longest period in the stack applies.",
 )

@@ -12,8 +12,10 @@ from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import roll_back_stack
 from manager.stacks.status import inspect_stack
+from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
@@ -28,12 +30,14 @@ from skep.api.types.stacks import (
     StackRollbackRequest,
     StackSpec,
 )
+from skep.api.types.tasks import TaskState
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 BROKEN = "broken"
+EXIT_1 = "task: non-zero exit (1)"
 CANARY = {
     "skep.rollout.strategy": "canary",
     "skep.rollout.steps": "25:pause,100",
@@ -102,6 +106,30 @@ class Shop(Cluster):
 
     def get(self, name: str) -> Service:
         return self.view.services.find(name=f"shop_{name}")
+
+    def plan_crashes(self, image: str, after_s: float, error: str = EXIT_1) -> None:
+        """Let the tasks of an image that start from now on fail after some time."""
+        for agent in self.agents.values():
+            agent.planned_exits[image] = after_s, TaskState.FAILED
+            agent.exit_errors[image] = error
+
+    def crash(self, name: str) -> None:
+        """Let the first running task of a service fail."""
+        tasks = live_tasks(self.view, self.get(name))
+        task = min((t for t in tasks if t.running_ns), key=lambda task: task.slot)
+
+        async def fail() -> None:
+            self.agents[task.node_id].fail(task.id)
+
+        self.call(fail())
+        self.wait(0.1)
+
+    def set_level(self, level: CompatibilityLevel) -> None:
+        def change(tx: Transaction) -> None:
+            for cluster in [*tx.clusters]:
+                tx.clusters.update(replace(cluster, compatibility_level=level))
+
+        self.call(self.env.store.update(change))
 
     def plan(self, spec: StackSpec, **options: Any) -> StackPlan:
         return self.call(plan_stack(self.env, StackDeployRequest(Spec=spec, **options)))

@@ -133,6 +133,30 @@ def test_rollback_does_not_join_a_network_that_has_changed_hands(teams):
     assert teams.find("shop_web").spec.TaskTemplate.Networks == []
 
 
+@pytest.mark.parametrize("changes_hands", [False, True])
+def test_rollback_in_the_watch_period_has_the_rights_of_the_deployer(teams, changes_hands):
+    watched = labels({"skep.auto-rollback": "5m"})
+    teams.plan_crashes("v2", 30)
+    teams.add_network("alice", "backend")
+    teams.start_as("alice", teams.build("shop_web", network("backend")), teams.build("shop_old"))
+    teams.settle()
+    teams.start_as("alice", teams.build("shop_web", watched, container(Image="v2")), prune=True)
+    assert teams.settle() is DeployState.DEPLOYED
+    if changes_hands:
+        teams.call(remove_network(teams.env_of("alice"), "backend"))
+        teams.add_network("bob", "backend")
+
+    teams.wait(120)
+
+    owners = {service.spec.Name: service.owner for service in teams.services}
+    if changes_hands:
+        assert "lacks the right 'use network' on backend" in teams.revision.Watch.Reason
+        assert (teams.revision.State, owners) == ("deployed", {"shop_web": "shop"})
+    else:
+        assert teams.revision.State is DeployState.ROLLED_BACK
+        assert owners == {"shop_old": "shop", "shop_web": "shop"}
+
+
 def test_prune_spares_an_object_of_another_scope(teams):
     teams.create("bob", "blog_web")
     teams.change("root", "blog_web", IN_SHOP)

@@ -45,6 +45,35 @@ def test_wait_ends_with_the_result(responses: list, flag: str, exit_code: int) -
     assert run_scripted(responses, "stack", "status", flag, "shop") == exit_code
 
 
+def watched(watch_state: str, state: str = "deployed") -> ScriptedResponse:
+    _, body = status(state)
+    time = "2026-03-02T09:24:07Z"
+    watch = {"State": watch_state, "StartedAt": time, "EndsAt": time, "Reason": "a reason"}
+    body["Revision"]["Watch"] = watch
+    return 200, body
+
+
+@pytest.mark.parametrize(
+    ("last", "flag", "exit_code", "text"),
+    [
+        (watched("watching"), "--watch", 0, "It is watched until 2026-03-02"),
+        (watched("cancelled"), "--watch", 0, "was cancelled"),
+        (watched("failed"), "--watch", 1, "It failed in its watch period"),
+        (watched("passed"), "--until-stable", 0, "It passed its watch period"),
+        (watched("cancelled"), "--until-stable", 1, ": a reason"),
+        (watched("failed", "rolled_back"), "--until-stable", 1, "the stack was rolled back"),
+        (status("deployed"), "--until-stable", 0, "It has no watch period"),
+    ],
+)
+def test_only_until_stable_waits_for_the_watch_period(
+    last: ScriptedResponse, flag: str, exit_code: int, text: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    first = watched("watching") if flag == "--until-stable" else status("deploying")
+
+    assert run_scripted([first, last], "stack", "status", flag, "shop") == exit_code
+    assert text in capsys.readouterr()[exit_code]
+
+
 def test_quiet_wait_prints_only_the_failure_and_escapes_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

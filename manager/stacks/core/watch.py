@@ -1,0 +1,219 @@
+"""The watch period: judge a release for some minutes after its deploy (`skep.auto-rollback`).
+
+    WATCHING ─ the period ends ─► PASSED
+        ├─ crashes, errors ─────► FAILED       the revision goes from DEPLOYED to ROLLING_BACK
+        └─ a newer revision, or another command changes a service ─► CANCELLED
+
+The revision is DEPLOYED meanwhile, so it holds up no other command. It keeps its baseline and its
+author's entitlements, so its rollback is that of a failed deploy (../watch.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.orchestrator.core.updater import has_unfinished_update
+from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from manager.rollouts.core.crashes import DOUBT_NS, judge_crashes, list_ongoing_errors
+from manager.rollouts.core.machine import Verdict
+from manager.rollouts.core.outages import (
+    OUTAGE_DETECTION_NS,
+    find_disruption_end_ns,
+    find_outage_end_ns,
+)
+from manager.services.core.spec_diff import is_same_release
+from manager.stacks.core.history import ROLLBACK_SUMMARY
+from manager.stacks.core.hotfix import list_written_services
+from manager.stacks.core.members import take_snapshot, with_network_names
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision, WatchPeriod
+from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.stacks import list_services
+from skep.api.compatibility import WHOLE_RELEASES
+from skep.api.labels.table.rollouts import AUTO_ROLLBACK
+from skep.api.types.overview import FindingLevel
+from skep.api.types.stacks import WatchState
+from skep.process.times import MINUTE_NS
+
+TrafficProblems: TypeAlias = Mapping[str, Sequence[TrafficProblem]]
+"""The leader's current findings about traffic, by service id."""
+
+_MAX_DELAY_NS: Final = DOUBT_NS + MINUTE_NS
+"""A verdict that comes later than this after the period's end would surprise the operators."""
+
+
+class WatchVerdict(Struct, frozen=True):
+    """The next state of a watch period. `service_id` is the service that has failed."""
+
+    state: WatchState
+    reason: str = ""
+    service_id: str = ""
+
+
+def with_release_checks(
+    tx: Transaction, revision: StackRevision, replaced: StackRevision | None
+) -> StackRevision:
+    """Return a new revision with its watch period, and the failures that it is not to blame for.
+
+    A rollback gets neither: undoing it would bring back the release that a user has rejected.
+    """
+    specs = (saved.spec for saved in revision.snapshot.services.values())
+    watch_ns = max((AUTO_ROLLBACK.read(spec.Labels) for spec in specs), default=0)
+    if (
+        tx.schema < FIELDS[StackRevision]["watch"]
+        or revision.summary.startswith(ROLLBACK_SUMMARY)
+        or (not watch_ns and is_change_disabled(tx, WHOLE_RELEASES))
+    ):
+        return revision
+    known = {
+        service.spec.Name: list_ongoing_errors(tx, service, tx.now_ns)
+        for service in list_services(tx, revision.stack)
+        if service.job is None
+    }
+    if replaced is not None:  # its tasks are not those of the baseline
+        written = list_written_services(replaced)
+        known |= {name: replaced.known_failures.get(name, []) for name in written}
+        is_rollback = replaced.summary.startswith(ROLLBACK_SUMMARY)
+        watch_ns = 0 if is_rollback else watch_ns
+    known = {name: errors for name, errors in known.items() if errors}
+    return replace(revision, judges_release=True, known_failures=known, watch_ns=watch_ns)
+
+
+def begin_watch(tx: Transaction, revision: StackRevision) -> StackRevision:
+    """Return a revision that has just been deployed, in its watch period. Call it before pruning.
+
+    A first deploy is not watched, since its rollback would remove the stack.
+    """
+    earlier = [s for s in list_services(tx, revision.stack) if s.id not in revision.created_ids]
+    if not earlier:
+        return revision
+    pruned = {service.spec.Name for service in earlier if service.id in revision.pruned_ids}
+    saved = {n: s for n, s in take_snapshot(tx, revision.stack).services.items() if n in pruned}
+    return replace(
+        revision,
+        watch=WatchPeriod(started_ns=tx.now_ns, ends_ns=tx.now_ns + revision.watch_ns),
+        baseline=replace(revision.baseline, services=saved | revision.baseline.services),
+        inherited_names=sorted({*list_written_services(revision), *pruned}),
+    )
+
+
+def judge_watch(
+    view: View | Transaction,
+    revision: StackRevision,
+    problems: TrafficProblems,
+    now_ns: int,
+    *,
+    leader_since_ns: int,
+) -> WatchVerdict:
+    """Judge a release that is being watched."""
+    watch = revision.watch
+    assert watch is not None
+    services = {service.spec.Name: service for service in list_services(view, revision.stack)}
+    if change := next(_iter_other_changes(view, revision, services), ""):
+        return WatchVerdict(WatchState.CANCELLED, change)
+    if now_ns > watch.ends_ns + _MAX_DELAY_NS:
+        return WatchVerdict(WatchState.CANCELLED, "the managers had no leader at its end")
+    # A new leader needs some time to learn the traffic.
+    has_doubt = now_ns < leader_since_ns + 2 * OUTAGE_DETECTION_NS
+    for name, service in services.items():
+        for verdict in _iter_verdicts(view, revision, service, problems, now_ns):
+            if verdict.failure:
+                reason = f"service {name}: {verdict.failure}"
+                return WatchVerdict(WatchState.FAILED, reason, service.id)
+            has_doubt = has_doubt or bool(verdict.inconclusive)
+    is_over = now_ns >= watch.ends_ns + (DOUBT_NS if has_doubt else 0)
+    return WatchVerdict(WatchState.PASSED if is_over else WatchState.WATCHING)
+
+
+def with_earlier_errors(
+    view: View | Transaction, revision: StackRevision, problems: TrafficProblems
+) -> StackRevision:
+    """Record the error rates that rose before a deploy began, which a later leader cannot know."""
+    known = revision.known_failures
+    for service in list_services(view, revision.stack) if problems else ():
+        name, problem = service.spec.Name, _find_errors(problems, service)
+        is_earlier = problem is not None and problem.started_ns < revision.meta.created_ns
+        if is_earlier and ERROR_RATE not in known.get(name, ()):
+            known = known | {name: [*known.get(name, ()), ERROR_RATE]}
+    return revision if known is revision.known_failures else replace(revision, known_failures=known)
+
+
+def end_watch(
+    revision: StackRevision, state: WatchState, reason: str, now_ns: int
+) -> StackRevision:
+    """Return a revision whose watch period has ended."""
+    assert revision.watch is not None
+    return replace(
+        revision, watch=replace(revision.watch, state=state, reason=reason, ends_ns=now_ns)
+    )
+
+
+def _iter_other_changes(
+    view: View | Transaction, revision: StackRevision, services: Mapping[str, Service]
+) -> Iterator[str]:
+    """Describe the changes that a rollback would overwrite. Scaling and rotations are none."""
+    deployed = revision.snapshot.services
+    for name in sorted({*revision.inherited_names, *deployed}):
+        service = services.get(name)
+        if service is None:
+            yield from [f"another command removed service {name}"] if name in deployed else []
+        elif name not in deployed:  # the deploy has pruned it
+            yield f"another command created service {name}"
+        elif not is_same_release(with_network_names(view, service.spec), deployed[name].spec):
+            yield f"another command updated service {name}"
+
+
+def _iter_verdicts(
+    view: View | Transaction,
+    revision: StackRevision,
+    service: Service,
+    problems: TrafficProblems,
+    now_ns: int,
+) -> Iterator[Verdict]:
+    # An update in the period is a rotation or a restart, and has its own failure action.
+    if service.job is not None or has_unfinished_update(service):
+        return
+    if service.spec.Name in revision.inherited_names or AUTO_ROLLBACK.read(service.spec.Labels):
+        yield judge_crashes(view, revision, service, now_ns)
+        if problem := _find_errors(problems, service):
+            yield _judge_errors(view, revision, service, problem, now_ns)
+
+
+def _judge_errors(
+    view: View | Transaction,
+    revision: StackRevision,
+    service: Service,
+    problem: TrafficProblem,
+    now_ns: int,
+) -> Verdict:
+    """Blame the release for errors that began after its start, and outlast every outage."""
+    is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
+    if is_known or problem.started_ns < revision.meta.created_ns:
+        return Verdict()
+    since_ns = max(
+        problem.started_ns,
+        find_outage_end_ns(view, revision, service, now_ns),
+        find_disruption_end_ns(view, revision, service, now_ns),
+    )
+    # A problem outlasts its errors, and a release that has recovered needs no rollback.
+    if problem.last_ns >= max(since_ns + OUTAGE_DETECTION_NS, now_ns - OUTAGE_DETECTION_NS):
+        return Verdict(failure=problem.message)
+    return Verdict(inconclusive=problem.message)
+
+
+def _find_errors(problems: TrafficProblems, service: Service) -> TrafficProblem | None:
+    return next(
+        (
+            problem
+            for problem in problems.get(service.id, ())
+            if problem.reason == ERROR_RATE and problem.level is FindingLevel.ERROR
+        ),
+        None,
+    )
