@@ -40,13 +40,16 @@ from skep.api.compatibility import WHOLE_RELEASES
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.overview import FindingLevel
 from skep.api.types.stacks import WatchState
-from skep.process.times import MINUTE_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 TrafficProblems: TypeAlias = Mapping[str, Sequence[TrafficProblem]]
 """The leader's current findings about traffic, by service id."""
 
 _MAX_DELAY_NS: Final = DOUBT_NS + MINUTE_NS
 """A verdict that comes later than this after the period's end would surprise the operators."""
+
+_START_TOLERANCE_NS: Final = 5 * SECOND_NS
+"""A problem's start is an estimate, which may precede a deploy whose first task fails at once."""
 
 
 class WatchVerdict(Struct, frozen=True):
@@ -139,7 +142,7 @@ def with_earlier_errors(
     known = revision.known_failures
     for service in list_services(view, revision.stack) if problems else ():
         name, problem = service.spec.Name, _find_errors(problems, service)
-        is_earlier = problem is not None and problem.started_ns < revision.meta.created_ns
+        is_earlier = problem is not None and _began_earlier(problem, revision)
         if is_earlier and ERROR_RATE not in known.get(name, ()):
             known = known | {name: [*known.get(name, ()), ERROR_RATE]}
     return revision if known is revision.known_failures else replace(revision, known_failures=known)
@@ -195,7 +198,7 @@ def _judge_errors(
 ) -> Verdict:
     """Blame the release for errors that began after its start, and outlast every outage."""
     is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
-    if is_known or problem.started_ns < revision.meta.created_ns:
+    if is_known or _began_earlier(problem, revision):
         return Verdict()
     since_ns = max(
         problem.started_ns,
@@ -206,6 +209,10 @@ def _judge_errors(
     if problem.last_ns >= max(since_ns + OUTAGE_DETECTION_NS, now_ns - OUTAGE_DETECTION_NS):
         return Verdict(failure=problem.message)
     return Verdict(inconclusive=problem.message)
+
+
+def _began_earlier(problem: TrafficProblem, revision: StackRevision) -> bool:
+    return problem.started_ns < revision.meta.created_ns - _START_TOLERANCE_NS
 
 
 def _find_errors(problems: TrafficProblems, service: Service) -> TrafficProblem | None:

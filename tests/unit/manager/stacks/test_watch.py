@@ -168,6 +168,16 @@ def test_lasting_errors_roll_back_and_keep_the_log_of_their_task(shop: Shop) -> 
     assert inspect_stack(shop.env, "shop").FailedTasks[0].Name.startswith("shop_web.")
 
 
+def test_errors_from_the_first_moment_of_the_deploy_count(shop: Shop) -> None:
+    shop.deploy(release("v1"))
+    estimated_ns = shop.clock.now_ns() - 2 * 10**9
+    shop.start(release("v2"))
+
+    report_errors(shop, 60, started_ns=estimated_ns)
+
+    assert shop.settle() is DeployState.ROLLED_BACK
+
+
 def test_short_burst_of_errors_is_tolerated(shop: Shop) -> None:
     shop.deploy(release("v1"))
     shop.deploy(release("v2"))
@@ -180,7 +190,7 @@ def test_short_burst_of_errors_is_tolerated(shop: Shop) -> None:
 
 def test_errors_from_before_the_deploy_do_not_count_even_for_a_new_leader(shop: Shop) -> None:
     shop.deploy(release("v1"))
-    report_errors(shop, 5)
+    report_errors(shop, 10)
     shop.deploy(release("v2"))
     shop.replace_leader(1, from_snapshot=False)
 
