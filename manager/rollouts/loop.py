@@ -28,7 +28,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import ACCESS_SETTINGS, NODES, ROLLOUTS, SERVICES, TASKS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
-from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import describe, desired_canaries
@@ -116,8 +116,8 @@ class RolloutLoop:
             return NEVER
         now_ns, started_s = self._now_ns(), self._clock.now_s()
         request_verdict = self._reports.evaluate_step(view, rollout, now_ns)
-        # A step without a duration may begin and end in one call.
-        may_end = rollout.state is RolloutState.STARTING or has_step_elapsed(rollout, now_ns)
+        # A step of no duration begins and ends in one call.
+        may_end = rollout.steps[rollout.step].hold_ns == 0 or has_step_elapsed(rollout, now_ns)
         blocker = find_blocker(view, rollout, now_ns) if may_end else ""
         counts = replace(count_tasks(view, rollout), requests=request_verdict, blocker=blocker)
         advanced, due_ns = advance(rollout, counts, now_ns)

@@ -14,7 +14,7 @@ from manager.services.references import check_image_exists
 from manager.stacks.changeset import Changeset
 from manager.stacks.claims import check_new_services, prepare_volume_claims
 from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
-from manager.stacks.core.hotfix import find_in_progress, with_rotated_baseline
+from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
@@ -52,7 +52,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         raise FeatureUnavailable(STACK_DEFAULTS)
     if (request.Replace or request.SkipCanary) and changeset.tx.schema < HOTFIXES.schema:
         raise FeatureUnavailable(HOTFIXES)
-    if request.Replace and (running := find_in_progress(changeset.tx, changeset.stack)):
+    if running := find_replaced(changeset.tx, request):
         changeset.replaced = with_rotated_baseline(changeset.tx, running)
     changeset.defaults = request.Defaults or changeset.defaults
     if changeset.defaults is StackDefaults.V0_4:

@@ -21,7 +21,7 @@ from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_rejection
 from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
-from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
+from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
@@ -94,13 +94,13 @@ async def plan_stack(env: RolloutsEnv, request: StackDeployRequest) -> StackPlan
     """Return a deploy's changes and errors, without applying it. Errors: InvalidArgument."""
     request = await _prepare_request(env, request)
     plan = await _plan(env, request, await check_request_images(env, request))
+    view = env.store.view()
     try:
-        check_idle(env.store.view(), request.Spec.Name, may_replace=request.Replace)
+        check_idle(view, request.Spec.Name, may_replace=bool(find_replaced(view, request)))
     except (DeployInProgress, JobInProgress) as error:
         plan = replace(plan, Errors=[error.message, *plan.Errors])
     if env.rights is UNRESTRICTED:
         return plan
-    view = env.store.view()
     return replace(plan, Errors=[hide_service_names(e, view, env.rights) for e in plan.Errors])
 
 
@@ -191,7 +191,7 @@ async def deploy_stack(
     plan = await _plan(env, request, images)
 
     def change(tx: Transaction) -> StackDeployResponse:
-        check_idle(tx, stack, may_replace=request.Replace)
+        check_idle(tx, stack, may_replace=bool(find_replaced(tx, request)))
         if plan.Errors:
             raise StackRefused(stack, plan.Errors)
         images.check_image_unchanged(tx)

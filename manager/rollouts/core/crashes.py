@@ -110,6 +110,8 @@ def _list_crashes(
 ) -> list[_Crashes]:
     """Return each slot's crashes with one of `specs`, ordered by the time of the last."""
     slots: dict[SlotKey, _Crashes] = {}
+    if not any(task.crashes or task.status.State is TaskState.FAILED for task in tasks):
+        return []
     for task, crashes in _iter_records(tasks, since_ns):
         is_node_fault = any(fault in crashes.error for fault in _NODE_FAULTS)
         if task.spec not in specs or crashes.error in ignored or is_node_fault:

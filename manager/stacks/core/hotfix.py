@@ -33,7 +33,7 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.queries.stacks import find_latest
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.stacks import DeployState
+from skep.api.types.stacks import DeployState, StackDeployRequest
 from skep.api.types.tasks import TaskState
 
 
@@ -41,6 +41,15 @@ def find_in_progress(view: View | Transaction, stack: str) -> StackRevision | No
     """Return the revision of a stack's in-progress deploy or rollback, if any."""
     latest = find_latest(view, stack)
     return None if latest is None or latest.state.is_final else latest
+
+
+def find_replaced(view: View | Transaction, request: StackDeployRequest) -> StackRevision | None:
+    """Return the deploy in progress, if a request takes its place.
+
+    Every deploy replaces the rollback of a watch period: no user has started it, or expects it.
+    """
+    running = find_in_progress(view, request.Spec.Name)
+    return running if running and (request.Replace or running.watch is not None) else None
 
 
 def list_running_jobs(view: View | Transaction, revision: StackRevision) -> list[str]:

@@ -115,5 +115,5 @@ def _report_watch(revision: StackRevision, watch: WatchPeriod, now_ns: int) -> F
     if watch.state is WatchState.FAILED and is_recent(watch.ends_ns, now_ns):
         message = f"{title} failed after its deploy: {watch.reason}"
         command = f"skep stack status {revision.stack}"
-        return subject.report(Level.ERROR, "release-failed", message, command)
+        return subject.report(Level.WARNING, "release-failed", message, command)
     return None

@@ -28,7 +28,7 @@ from skep.api.types.stacks import DeployState, StackDefaults, StackSpec, WatchSt
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.orchestrator.core.world import job, replicas, spec
-from tests.unit.manager.stacks.harness import CANARY, EXIT_1, Shop, service, stack
+from tests.unit.manager.stacks.harness import BROKEN, CANARY, EXIT_1, Shop, service, stack
 
 WATCHED = {"skep.auto-rollback": "5m"}
 ONE = replicas(1)
@@ -243,6 +243,21 @@ def test_hotfix_during_the_reading_of_logs_is_not_rolled_back(watched: Shop) -> 
     assert list_results(watched)[1] == ("deployed", "cancelled")
 
 
+@pytest.mark.parametrize(
+    ("image", "state", "result"), [("v3", "deployed", "v3"), (BROKEN, "rolled_back", "v1")]
+)
+def test_hotfix_takes_the_place_of_the_automatic_rollback(
+    watched: Shop, image: str, state: str, result: str
+) -> None:
+    while watched.revision.State is DeployState.DEPLOYED:
+        watched.wait(1)
+
+    assert watched.plan(release(image)).Errors == []
+    assert watched.deploy(release(image)) == state
+    assert list_results(watched)[1] == ("superseded", "failed")
+    assert watched.images == {"web": [result] * 2, "worker": [f"worker:{result}"]}
+
+
 def test_unchanged_deploy_keeps_the_period(watched: Shop) -> None:
     assert watched.start(release("v2")).IsUnchanged
     watched.wait(200)
@@ -325,7 +340,7 @@ def test_release_of_only_a_secret_is_reported_and_not_rolled_back(shop: Shop) ->
 
     assert list_results(shop)[1] == ("deployed", "failed")
     assert "it was not rolled back: the release changed only secrets" in shop.revision.Watch.Reason
-    assert list_findings(shop) == [("error", "release-failed")]
+    assert list_findings(shop) == [("warning", "release-failed")]
 
 
 def test_rollback_runs_no_migration(shop: Shop) -> None:
