@@ -36,6 +36,7 @@ from manager.logs.broker import LogBroker
 from manager.loops.controller import run_on_demand
 from manager.monitoring.alerts.core.outbox import ALERT_OUTBOX
 from manager.monitoring.alerts.loop import AlertLoop, RunChecks
+from manager.monitoring.anomalies.loop import AnomalyLoop
 from manager.monitoring.history.close_steps import StepCloser
 from manager.monitoring.stats.loop import StatsLoop
 from manager.nodes.role_loop import RoleLoop
@@ -193,6 +194,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "access feed": access_feed.run,
             "dispatch": dispatch.run,
             "stats": StatsLoop(store, clock, sessions.stats).run,
+            "anomalies": AnomalyLoop(store, clock, sessions.stats.traffic, traffic_verdicts).run,
             "alerts": AlertLoop(store, clock, env.run_checks, traffic_verdicts).run,
             "history": StepCloser(clock, sessions.stats).run,
             "logs": log_broker.run,

@@ -10,7 +10,7 @@ from msgspec import Struct
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
 from skep.process.printable import sanitize_line
-from skep.process.times import DAY_NS
+from skep.process.times import DAY_NS, SECOND_NS
 
 _RECENT_WINDOW_NS: Final = DAY_NS
 _MAX_NAMES: Final = 3
@@ -54,3 +54,11 @@ def suggest_ps_command(spec: ServiceSpec) -> str:
     if spec.TaskTemplate.PluginSpec is not None:  # `skep service ps` omits plugin services
         return f"docker service inspect {spec.Name}"
     return f"skep service ps --no-trunc {spec.Name}"
+
+
+def format_span(span_ns: int) -> str:
+    """Format a duration in whole seconds, minutes or hours."""
+    seconds = max(span_ns, 0) // SECOND_NS
+    if seconds < 120:
+        return f"{seconds} s"
+    return f"{seconds // 60} min" if seconds < 7200 else f"{seconds // 3600} h"

@@ -71,10 +71,10 @@ def unpack_count(packed: int) -> RequestCount:
 class CountSeries:
     """A running total of packed counts, and its value at the start of each recent step."""
 
-    __slots__ = ("_starts", "_steps", "total")
+    __slots__ = ("_starts", "_steps", "late_total", "total")
 
     def __init__(self) -> None:
-        self.total = 0
+        self.total = self.late_total = 0
         # Only the steps in which a count was added, oldest first.
         self._steps: list[int] = []
         self._starts: list[int] = []
@@ -97,6 +97,7 @@ class CountSeries:
     def add_to_total(self, packed: int) -> None:
         """Add a count that belongs to no recent step."""
         self.total += packed
+        self.late_total += packed
         self._starts = [start + packed for start in self._starts]
 
     def sum_steps(self, first_step: int, end_step: int) -> int:

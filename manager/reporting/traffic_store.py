@@ -185,6 +185,13 @@ class TrafficStore:
             if (step := series.last_step) is not None and (step + 1) * STEP_S > since_s
         ]
 
+    def list_timely_totals(self) -> list[tuple[str, int]]:
+        """Return each service's packed requests since the term began, without late reports."""
+        return [
+            (service_id, series.total - series.late_total if series.late_total else series.total)
+            for service_id, series in self._services.items()
+        ]
+
     def get_service_total(self, service_id: str) -> RequestCount:
         """Return a service's requests since the term began."""
         series = self._services.get(service_id)

@@ -1,17 +1,16 @@
 """The leader's current verdicts on the traffic of HTTP services.
 
-`monitoring/traffic/` writes them. They are kept here so that lower layers can read them.
+`monitoring/anomalies/` writes them. They are kept here so that lower layers can read them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
 
 from skep.api.types.overview import FindingLevel
-from skep.process.notifier import Notifier
 
 ERROR_RATE: Final = "error-rate"
 SLOW_RESPONSES: Final = "slow-responses"
@@ -41,15 +40,14 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
 class TrafficVerdicts:
     """The verdicts of one leadership term.
 
-    version:  increases when a problem begins or ends, and when a service becomes known. New figures
-              of an ongoing problem do not count.
+    listeners:  called when a problem begins or ends, and when a service becomes known, but not for
+                new figures of an ongoing problem.
     """
 
     def __init__(self) -> None:
-        self.version = 0
+        self.listeners: list[Callable[[], None]] = []
         self._problems: dict[str, tuple[TrafficProblem, ...]] = {}
         self._known: dict[str, frozenset[str]] = {}
-        self._changed = Notifier()
 
     @property
     def problems(self) -> Mapping[str, Sequence[TrafficProblem]]:
@@ -66,10 +64,6 @@ class TrafficVerdicts:
         is_known = reason in self._known.get(service_id, ())
         return is_known and all(problem.reason != reason for problem in problems)
 
-    async def wait_changed(self, version: int) -> None:
-        """Wait until `self.version` differs from `version`."""
-        await self._changed.wait_for(lambda: self.version != version)
-
     def put(
         self, service_id: str, problems: Sequence[TrafficProblem], known: frozenset[str]
     ) -> None:
@@ -82,8 +76,8 @@ class TrafficVerdicts:
         if known:
             self._known[service_id] = known
         if self._summarize(service_id) != before:
-            self.version += 1
-            self._changed.notify()
+            for listener in self.listeners:
+                listener()
 
     def _summarize(self, service_id: str) -> tuple[set[str], frozenset[str] | None]:
         reasons = {problem.reason for problem in self._problems.get(service_id, ())}

@@ -29,6 +29,7 @@ from manager.state.objects.alert import Alert, AlertQueue
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.overview import Finding
 from skep.process.clock import Clock
+from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 
 RunChecks: TypeAlias = Callable[[], Awaitable[tuple[Sequence[Finding], float]]]
@@ -55,6 +56,8 @@ class AlertLoop(StatelessController):
         self._clock = clock
         self._run_checks = run_checks
         self._verdicts = verdicts
+        self._verdicts_changed = Notifier()
+        verdicts.listeners.append(self._verdicts_changed.notify)
         self._tracker: ProblemTracker | None = None
 
     async def run(self) -> None:
@@ -89,7 +92,7 @@ class AlertLoop(StatelessController):
     async def _wait_for_traffic_problem(self, known: set[tuple[str, str]], pause_s: float) -> None:
         await self._clock.sleep(pause_s)
         while self._list_traffic_problems() <= known:
-            await self._verdicts.wait_changed(self._verdicts.version)
+            await self._verdicts_changed.wait()
 
     def _plan(self, view: View, tracker: ProblemTracker) -> Iterator[Change[None]]:
         router, now_ns = WebhookRouter(view), self._store.now_ns()

@@ -1,7 +1,5 @@
 """Tests for the leader's verdicts on traffic."""
 
-import asyncio
-
 from msgspec.structs import replace
 
 from manager.reporting.traffic_verdicts import (
@@ -27,23 +25,13 @@ def test_service_is_healthy_only_when_known_and_without_the_problem():
     assert verdicts.is_healthy("web", SLOW_RESPONSES)
 
 
-def test_new_figures_do_not_change_the_version():
-    verdicts = TrafficVerdicts()
-    verdicts.put("web", [ERRORS], ALL)
+def test_listeners_hear_of_a_start_and_an_end_but_not_of_new_figures():
+    verdicts, counts = TrafficVerdicts(), []
+    verdicts.listeners.append(lambda: counts.append(len(verdicts.problems)))
 
+    verdicts.put("web", [ERRORS], ALL)
     verdicts.put("web", [replace(ERRORS, message="21 %")], ALL)
-
-    assert (verdicts.version, verdicts.problems["web"][0].message) == (1, "21 %")
-
-
-async def test_end_of_a_problem_wakes_waiters():
-    verdicts = TrafficVerdicts()
-    verdicts.put("web", [ERRORS], ALL)
-    waiter = asyncio.create_task(verdicts.wait_changed(verdicts.version))
-    await asyncio.sleep(0)
-    assert not waiter.done()
-
+    assert verdicts.problems["web"][0].message == "21 %"
     verdicts.put("web", [], ALL)
 
-    await waiter
-    assert verdicts.problems == {}
+    assert counts == [1, 0]

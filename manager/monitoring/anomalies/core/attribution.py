@@ -1,0 +1,76 @@
+"""Attribute a service's failed or slow requests to its tasks and nodes."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from manager.state.core.query import View
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState
+from skep.process.times import SECOND_NS
+
+_MIN_HIT_SHARE: Final = 0.7
+_MIN_RATE_RATIO: Final = 3
+_MIN_OTHER_TRIALS: Final = 10
+_STOP_MARGIN_NS: Final = 15 * SECOND_NS
+
+
+class TaskHits(Struct, frozen=True, gc=False):
+    """A task's recent failed or slow requests, and all its recent requests."""
+
+    task: Task
+    hits: int
+    trials: int
+
+
+class Attribution(Struct, frozen=True):
+    """The task with the most hits, and the place that stands out, if any: `on node n1`."""
+
+    task_id: str = ""
+    outlier: str = ""
+
+
+def attribute_hits(view: View, rows: Sequence[TaskHits]) -> Attribution:
+    """Return where most hits occur."""
+    worst = max(rows, key=lambda row: row.hits, default=None)
+    if worst is None or not worst.hits:
+        return Attribution()
+
+    def name_node(node_id: str) -> str:
+        return node.display_name if (node := view.nodes.get(node_id)) else node_id
+
+    task = worst.task
+    if _find_outlier(rows, lambda task: task.id):
+        return Attribution(task.id, f"in task {task.slot_name} on {name_node(task.node_id)}")
+    node_id = _find_outlier(rows, lambda task: task.node_id)
+    return Attribution(task.id, node_id and f"on node {name_node(node_id)}")
+
+
+def _find_outlier(rows: Sequence[TaskHits], get_key: Callable[[Task], str]) -> str:
+    """Return the group with most of the hits, unless that is because it has most requests."""
+    hits: Counter[str] = Counter()
+    trials: Counter[str] = Counter()
+    for row in rows:
+        hits[get_key(row.task)] += row.hits
+        trials[get_key(row.task)] += row.trials
+    ((key, most),) = hits.most_common(1)
+    other_hits, other_trials = hits.total() - most, trials.total() - trials[key]
+    is_outlier = (
+        most >= _MIN_HIT_SHARE * hits.total()
+        and other_trials >= _MIN_OTHER_TRIALS
+        and most * other_trials >= _MIN_RATE_RATIO * other_hits * trials[key]
+    )
+    return key if is_outlier else ""
+
+
+def is_restart(rows: Sequence[TaskHits], hits: int, started_ns: int) -> bool:
+    """Return whether a task stopped as a burst began, and running tasks have few of its `hits`."""
+    has_stopped_task = any(
+        row.task.running_ns and row.task.ended_ns >= started_ns - _STOP_MARGIN_NS for row in rows
+    )
+    running_hits = sum(row.hits for row in rows if row.task.status.State is TaskState.RUNNING)
+    return has_stopped_task and 2 * running_hits < hits

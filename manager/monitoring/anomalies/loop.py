@@ -1,0 +1,184 @@
+"""Feed new request counts to the services' judges, and publish their verdicts."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final
+
+from manager.loops.controller import isolate
+from manager.monitoring.anomalies.core.attribution import (
+    Attribution,
+    TaskHits,
+    attribute_hits,
+    is_restart,
+)
+from manager.monitoring.anomalies.core.bursts import Burst
+from manager.monitoring.anomalies.core.judge import ErrorJudge, LatencyJudge, Past, ServiceJudge
+from manager.monitoring.anomalies.core.messages import describe_errors, describe_latency
+from manager.reporting.history import COARSE_STEP_S, FINE_STEP_S, sum_counters
+from manager.reporting.traffic_series import build_count, unpack_count
+from manager.reporting.traffic_store import TASK_STEP_S, TrafficStore
+from manager.reporting.traffic_verdicts import (
+    ERROR_RATE,
+    SLOW_RESPONSES,
+    TrafficProblem,
+    TrafficVerdicts,
+)
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.types.overview import FindingLevel as Level
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice, iter_batches
+from skep.process.times import SECOND_NS
+
+_INTERVAL_S: Final = 1.0
+_ROUNDS_PER_PRUNE: Final = 60
+_ATTRIBUTION_WINDOW_S: Final = 60.0
+# Attribution visits all tasks of a service, so it is repeated less often for a large one.
+_ATTRIBUTION_INTERVAL_S: Final = 10.0
+_ATTRIBUTED_TASKS_PER_S: Final = 200
+
+
+@dataclass(slots=True)
+class _Suspicion:
+    """The details of a burst that is a problem, or is about to become one."""
+
+    burst: Burst
+    started_s: float
+    started_ns: int
+    attribution: Attribution = field(default_factory=Attribution)
+    next_attribution_s: float = -inf
+
+
+@dataclass(slots=True)
+class _JudgedService:
+    """A service's judge, the packed total that it has seen, and its suspicions by reason."""
+
+    judge: ServiceJudge
+    total: int = 0
+    is_known: tuple[bool, bool] = (False, False)
+    suspicions: dict[str, _Suspicion] = field(default_factory=dict)
+
+
+class AnomalyLoop:
+    """Maintains the leader's `TrafficVerdicts` for one Raft term."""
+
+    def __init__(
+        self, store: ReplicatedStore, clock: Clock, traffic: TrafficStore, verdicts: TrafficVerdicts
+    ) -> None:
+        self._store = store
+        self._clock = clock
+        self._traffic = traffic
+        self._verdicts = verdicts
+        self._services: dict[str, _JudgedService] = {}
+
+    async def run(self) -> None:
+        """Judge the services every second, until cancelled."""
+        while True:
+            for _ in range(_ROUNDS_PER_PRUNE):
+                await self._clock.sleep(_INTERVAL_S)
+                await self.judge_services()
+            self.prune()
+
+    async def judge_services(self) -> None:
+        """Judge the services that have new requests, or a burst in progress."""
+        now_s, time_slice = self._clock.now_s(), TimeSlice()
+        for service_id, total in self._traffic.list_timely_totals():
+            if (service := self._services.get(service_id)) is None:
+                judge = ServiceJudge(self._read_past(service_id), now_s)
+                service = self._services[service_id] = _JudgedService(judge)
+            judge = service.judge
+            if total != service.total:
+                count, service.total = unpack_count(max(total - service.total, 0)), total
+                judge.add(count, now_s)
+            is_known = judge.errors.detector.is_known, judge.latency.detector.is_known
+            if judge.is_busy or is_known != service.is_known:
+                service.is_known = is_known
+                with isolate("service", service_id):
+                    await self._decide(service_id, service, now_s)
+            if time_slice.is_over():
+                await time_slice.yield_if_over()
+
+    def prune(self) -> None:
+        """Forget removed services."""
+        services = self._store.view().services
+        for service_id in [id_ for id_ in self._services if id_ not in services]:
+            del self._services[service_id]
+            self._verdicts.put(service_id, (), frozenset())
+
+    def _read_past(self, service_id: str) -> Past:
+        """Return a service's steps from before this term, at the finest resolution that is kept."""
+        history = self._traffic.history
+        epoch_s = self._clock.now_ns() / SECOND_NS - self._clock.now_s()
+        fine = history.list_steps(FINE_STEP_S)
+        fine_start_s = fine[0].start_s if fine else inf
+        coarse = [step for step in history.list_steps(COARSE_STEP_S) if step.start_s < fine_start_s]
+        return [
+            (step.start_s + step.step_s - epoch_s, build_count(counters))
+            for step in (*coarse, *fine)
+            if (counters := sum_counters([step], service_id))
+        ]
+
+    async def _decide(self, service_id: str, service: _JudgedService, now_s: float) -> None:
+        judges: dict[str, ErrorJudge | LatencyJudge] = {
+            ERROR_RATE: service.judge.errors,
+            SLOW_RESPONSES: service.judge.latency,
+        }
+        for reason, judge in judges.items():
+            if (burst := judge.detector.burst) is not None and judge.detector.is_suspect:
+                suspicion = service.suspicions.get(reason)
+                if suspicion is None or suspicion.burst is not burst:
+                    started_s = service.judge.estimate_start_s(judge, burst)
+                    age_ns = int((self._clock.now_s() - started_s) * SECOND_NS)
+                    suspicion = _Suspicion(burst, started_s, self._store.now_ns() - age_ns)
+                    service.suspicions[reason] = suspicion
+                if now_s >= suspicion.next_attribution_s:
+                    await self._attribute(service_id, judge, suspicion, now_s)
+        service.judge.decide(now_s)
+        problems = [
+            _describe(judge, service.suspicions[reason], now_s)
+            for reason, judge in judges.items()
+            if judge.detector.problem is not None
+        ]
+        known = frozenset(reason for reason, judge in judges.items() if judge.detector.is_known)
+        self._verdicts.put(service_id, problems, known)
+
+    async def _attribute(
+        self, service_id: str, judge: ErrorJudge | LatencyJudge, suspicion: _Suspicion, now_s: float
+    ) -> None:
+        burst, rows = suspicion.burst, []
+        since_s = max(burst.start_s, now_s - _ATTRIBUTION_WINDOW_S) // TASK_STEP_S * TASK_STEP_S
+        async for task_ids in iter_batches(self._store.view().tasks.list_ids(service=service_id)):
+            for task in filter(None, map(self._store.view().tasks.get, task_ids)):
+                count = self._traffic.sum_task(task.id, since_s)
+                rows.append(TaskHits(task, *judge.count_hits(count)))
+        attribution = attribute_hits(self._store.view(), rows)
+        if attribution.task_id:  # a quiet service may have had no request in the window
+            suspicion.attribution = attribution
+        interval_s = _ATTRIBUTION_INTERVAL_S
+        if burst.reported_s is None:
+            burst.is_restart = is_restart(rows, burst.hits, suspicion.started_ns)
+            interval_s = _INTERVAL_S if now_s - burst.last_s < interval_s else interval_s
+        elif any(row.task.ended_ns > suspicion.started_ns for row in rows):
+            burst.is_restart = True  # a problem that a deploy has fixed did not end by itself
+        suspicion.next_attribution_s = now_s + max(interval_s, len(rows) / _ATTRIBUTED_TASKS_PER_S)
+
+
+def _describe(
+    judge: ErrorJudge | LatencyJudge, suspicion: _Suspicion, now_s: float
+) -> TrafficProblem:
+    details = suspicion.started_s, suspicion.attribution.outlier, now_s
+    if isinstance(judge, ErrorJudge):
+        reason, level, slow_ms = ERROR_RATE, Level.ERROR, 0
+        message = describe_errors(suspicion.burst, judge.baseline, *details)
+    else:
+        reason, level, slow_ms = SLOW_RESPONSES, Level.WARNING, judge.baseline.slow_ms
+        message = describe_latency(suspicion.burst, judge.baseline, *details)
+    return TrafficProblem(
+        reason=reason,
+        level=level,
+        started_ns=suspicion.started_ns,
+        message=message,
+        task_id=suspicion.attribution.task_id,
+        slow_ms=slow_ms,
+    )

@@ -1,0 +1,129 @@
+"""The loop turns gateways' reports into verdicts, and says where the errors occur."""
+
+import pytest
+from msgspec.structs import replace
+
+from manager.monitoring.anomalies.loop import AnomalyLoop
+from manager.reporting.history import FINE_STEP_S, HistoryStep, pack_traffic
+from manager.reporting.traffic_store import TrafficStore
+from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficVerdicts
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.gateway import RequestCount
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.types.traffic import TaskTraffic, TrafficReport
+from skep.process.times import SECOND_NS
+from tests.fakes.clock import FakeClock
+from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
+from tests.unit.manager.monitoring.anomalies.core.test_judge import count
+
+TASKS = [
+    Task(
+        id=f"t{slot}",
+        service_id="web",
+        service_name="web",
+        slot=slot,
+        node_id=f"w{slot % 2}",
+        status=TaskStatus(State=TaskState.RUNNING),
+        running_ns=1,
+    )
+    for slot in (1, 2, 3, 4)
+]
+
+
+class Leader:
+    """The loop, with its input and output."""
+
+    def __init__(self, cluster):
+        self.cluster, self.clock, self.verdicts = cluster, FakeClock(), TrafficVerdicts()
+        self.traffic, self.sequence = TrafficStore(self.clock.now_s()), 0
+        self.loop = AnomalyLoop(cluster.store, self.clock, self.traffic, self.verdicts)
+
+    async def serve(self, duration_s, age_s=0, **counts):
+        """Report 25 requests for each task every five seconds, unless `counts` has the task."""
+        rows = tuple(TaskTraffic("web", t.id, counts.get(t.id, count(25))) for t in TASKS)
+        services = {"web": sum((row.count for row in rows), RequestCount())}
+        for _ in range(duration_s // 5):
+            self.clock.advance(5)
+            self.cluster.now_ns, self.sequence = self.clock.now_ns(), self.sequence + 1
+            report = TrafficReport(
+                services=services, tasks=rows, window_s=5, age_s=age_s, sequence=self.sequence
+            )
+            self.traffic.record(self.cluster.store.view(), "w0", report, self.clock.now_s())
+            await self.loop.judge_services()
+        return self.verdicts.problems.get("web", ())
+
+
+@pytest.fixture
+async def leader():
+    def create(tx):
+        tx.services.create(Service(id="web"))
+        return [*map(tx.nodes.create, map(worker_node, (0, 1))), *map(tx.tasks.create, TASKS)]
+
+    async with small_cluster() as cluster:
+        await cluster.store.update(create)
+        yield Leader(cluster)
+
+
+@pytest.mark.parametrize(
+    ("errors", "place"),
+    [
+        ({"t1": 20}, ", most of them in task web.1 on host-w1"),
+        ({"t1": 11, "t3": 9}, ", most of them on node host-w1"),
+        ({"t1": 6, "t2": 5, "t3": 4, "t4": 5}, ""),
+    ],
+)
+async def test_errors_are_attributed_to_a_task_or_node(leader, errors, place):
+    await leader.serve(60)
+    assert leader.verdicts.is_healthy("web", ERROR_RATE)
+
+    (problem,) = await leader.serve(10, **{id_: count(25, n) for id_, n in errors.items()})
+
+    assert problem.message == f"20 % of its requests have failed for 8 s (normally 0 %){place}"
+    assert (problem.task_id, problem.started_ns) == ("t1", NOW_NS + 62 * SECOND_NS)
+
+
+async def test_slow_responses_name_the_limit_and_the_past(leader):
+    await leader.serve(60)
+
+    (problem,) = await leader.serve(25, t2=count(25, slow=25))
+
+    assert (problem.level, problem.slow_ms, problem.task_id) == ("warning", 200, "t2")
+    assert problem.message.startswith(
+        "25 % of its requests have taken over 200 ms for 23 s (normally 95 % take up to 10 ms)"
+    )
+
+
+async def test_errors_of_a_task_that_has_crashed_are_no_problem_at_first(leader):
+    await leader.serve(60)
+    failed = {"status": TaskStatus(State=TaskState.FAILED), "ended_ns": leader.clock.now_ns()}
+    await leader.cluster.store.update(
+        lambda tx: tx.tasks.update(replace(tx.tasks.require("t1"), **failed))
+    )
+
+    assert await leader.serve(15, t1=count(25, 25)) == ()
+
+
+async def test_late_reports_are_not_judged(leader):
+    assert await leader.serve(30, age_s=600, t1=count(25, 25)) == ()
+
+
+async def test_new_leader_takes_the_start_of_a_problem_from_the_history(leader):
+    now_s = NOW_NS // SECOND_NS
+    start_s = (now_s - 300) // FINE_STEP_S * FINE_STEP_S
+    rows = pack_traffic({"web": [600, 150]})
+    step = HistoryStep(step_s=FINE_STEP_S, start_s=start_s, covered_s=FINE_STEP_S, traffic=rows)
+    leader.traffic.history.add(step, now_s)
+
+    (problem,) = await leader.serve(10, t1=count(25, 25))
+
+    assert round(problem.started_ns / SECOND_NS) == start_s + FINE_STEP_S
+
+
+async def test_removed_service_loses_its_verdict(leader):
+    assert await leader.serve(10, t1=count(25, 25))
+    await leader.cluster.store.update(lambda tx: tx.services.remove("web"))
+
+    leader.loop.prune()
+
+    assert leader.verdicts.problems == {}
