@@ -38,6 +38,7 @@ from agent.data.restic.hooks import recover_hooks
 from agent.data.runner import StepRunner
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
+from agent.health.task_resources import TaskResourceMonitor
 from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.sharing import ImageSharing
@@ -150,6 +151,9 @@ def new_node(
         clock,
     )
     health.add_problem_source("the disks", disks.list_problems)
+    task_resources = TaskResourceMonitor(engine.containers, settings.current.data_root)
+    health.add_check("the tasks' volumes", task_resources.check)
+    health.list_task_problems = task_resources.list_problems
     worker = _create_worker(
         engine, app, file, certificates, overlays, executor, volumes, clock, random
     )

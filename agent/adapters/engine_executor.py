@@ -48,6 +48,7 @@ from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_images import ImageGrant
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
+from skep.api.types.tasks import OUT_OF_MEMORY
 from skep.process.clock import SystemClock
 from skep.process.tasks import wait_first
 from skep.registry.credentials import parse_credentials
@@ -289,7 +290,7 @@ class EngineExecutor:
         record = self._env.store.find(container_id)
         was_oom_killed = record is not None and record.state.oom_killed
         was_interrupted = record is not None and record.stopped_by_user and not response.StatusCode
-        error = "out of memory" if was_oom_killed else ""
+        error = OUT_OF_MEMORY if was_oom_killed else ""
         return ExitStatus(response.StatusCode, error, was_interrupted)
 
     async def wait_drained(self, container_id: str) -> None:

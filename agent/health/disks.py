@@ -122,7 +122,7 @@ class DiskSpaceMonitor:
                 )
 
 
-def read_space(path: Path) -> DiskSpace:
+def read_space(path: Path | int) -> DiskSpace:
     """Return the size and the free space of a path's file system. Errors: OSError."""
     usage = os.statvfs(path)
     return DiskSpace(

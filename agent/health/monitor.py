@@ -11,7 +11,13 @@ from msgspec.structs import replace
 
 from agent.ports.dispatcher import DispatcherClient
 from skep.api.errors import SkepError
-from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, sanitize_report
+from skep.api.types.node_health import (
+    BrokenPath,
+    HealthReport,
+    NodeProblem,
+    TaskProblem,
+    sanitize_report,
+)
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 
@@ -81,6 +87,7 @@ class HealthMonitor:
         self._check_results: dict[str, Iterable[NodeProblem]] = {}
         self.jitter_s = 0.0
         self.get_link_mtu: Callable[[], int] = lambda: 0
+        self.list_task_problems: Callable[[], Iterable[TaskProblem]] = tuple
         self.hostnames: Mapping[str, str] = {}
         self.clock_offset = ClockOffset()
         self.add_problem_source("the clock", self.clock_offset.list_problems)
@@ -115,6 +122,7 @@ class HealthMonitor:
             HealthReport(
                 broken_paths=tuple(paths),
                 problems=(*problems, *failures),
+                task_problems=tuple(self.list_task_problems()),
                 link_mtu_bytes=self.get_link_mtu(),
             )
         )

@@ -75,6 +75,7 @@ async def _report_oom(env: ContainersEnv, container_id: str, tracked: TrackedCon
         if not is_pending or record is None or not record.state.has_process:
             return
         env.store.set(replace(record, state=replace(record.state, oom_killed=True)))
+        tracked.oom_killed_ns = env.clock.now_ns()
         publish_event(env, record, "oom")
         if not record.state.oom_killed:
             await env.store.save(container_id)

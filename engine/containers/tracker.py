@@ -134,6 +134,7 @@ class TrackedContainer:
     skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
     expects_inspect:   a client has requested the log and will inspect next; see `RecentExit`.
     has_pending_oom:   the container has run out of memory, and the event is not yet published.
+    oom_killed_ns:     when the kernel last killed one of its processes; 0 if it is not known.
     failures:          consecutive runs with a nonzero exit code.
     restart_attempts:  consecutive restarts by the restart policy, for the back-off.
     readers:           clients that are still reading the process's output.
@@ -156,6 +157,7 @@ class TrackedContainer:
     skip_auto_remove: bool = False
     expects_inspect: bool = False
     has_pending_oom: bool = False
+    oom_killed_ns: int = 0
     failures: int = 0
     restart_attempts: int = 0
     readers: set[asyncio.Future[None]] = field(default_factory=set)

@@ -21,6 +21,8 @@ MIN_LINK_MTU: Final = 1000
 MAX_BROKEN_PATHS: Final = 64
 _MAX_NETWORKS: Final = 32
 _MAX_PROBLEMS: Final = 16
+_MAX_TASK_PROBLEMS: Final = 128
+_MAX_TARGET_LENGTH: Final = 200
 _MAX_ID_LENGTH: Final = 64
 _MAX_MESSAGE_LENGTH: Final = 450
 _REASON: Final = re.compile(r"[a-z][a-z0-9-]{0,39}")
@@ -70,6 +72,30 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
     is_error: bool = True
 
 
+class TaskFault(StrEnum):
+    """A resource that a running task lacks. The values are the reasons of `skep status`."""
+
+    VOLUME_FULL = "volume-full"
+    VOLUME_LOW = "volume-low"
+    OUT_OF_MEMORY = "out-of-memory"
+
+
+class TaskProblem(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A fault of a running task.
+
+    fault:     a `TaskFault`. The leader ignores others, which a later release may send.
+    since_ns:  when the shortage began, or the last process was killed, on the node's clock.
+    target:    the mount's path in the container. Its file system has `size_bytes`.
+    """
+
+    task_id: str
+    fault: str
+    since_ns: int
+    target: str = ""
+    size_bytes: int = 0
+    is_low_on_inodes: bool = False
+
+
 class HealthReport(Struct, frozen=True, kw_only=True):
     """All of a node's current faults. `has_more_paths` is set if `broken_paths` is truncated.
 
@@ -80,6 +106,7 @@ class HealthReport(Struct, frozen=True, kw_only=True):
     problems: tuple[NodeProblem, ...] = ()
     has_more_paths: bool = False
     link_mtu_bytes: int = 0
+    task_problems: tuple[TaskProblem, ...] = ()
 
 
 def sanitize_report(report: HealthReport) -> HealthReport:
@@ -90,8 +117,12 @@ def sanitize_report(report: HealthReport) -> HealthReport:
         message = f"it has {len(problems)} problems, too many to list"
         notice = NodeProblem(reason="incomplete", message=message, is_error=False)
         problems = [*problems[: _MAX_PROBLEMS - 1], notice]
+    task_problems = sorted(
+        report.task_problems, key=lambda p: (p.fault != TaskFault.VOLUME_FULL, p.task_id, p.target)
+    )
     return replace(
         report,
+        task_problems=tuple(map(_sanitize_task_problem, task_problems[:_MAX_TASK_PROBLEMS])),
         broken_paths=tuple(map(_sanitize_path, paths[:MAX_BROKEN_PATHS])),
         problems=tuple(map(_sanitize_problem, problems)),
         has_more_paths=report.has_more_paths or len(paths) > MAX_BROKEN_PATHS,
@@ -116,4 +147,13 @@ def _sanitize_problem(problem: NodeProblem) -> NodeProblem:
         problem,
         reason=problem.reason if _REASON.fullmatch(problem.reason) else "node-problem",
         message=sanitize_line(problem.message, _MAX_MESSAGE_LENGTH),
+    )
+
+
+def _sanitize_task_problem(problem: TaskProblem) -> TaskProblem:
+    return replace(
+        problem,
+        task_id=_sanitize_id(problem.task_id),
+        fault=_sanitize_id(problem.fault),
+        target=sanitize_line(problem.target, _MAX_TARGET_LENGTH),
     )

@@ -162,6 +162,9 @@ class PortStatus(Struct, frozen=True, omit_defaults=True, gc=False):
     Ports: list[PortConfig] = field(default_factory=list)
 
 
+OUT_OF_MEMORY = "out of memory"
+"""Part of the error of a task in which the kernel killed a process for lack of memory."""
+
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
