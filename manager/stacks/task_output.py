@@ -1,4 +1,4 @@
-"""Read the last output of a failed deploy's tasks from their nodes, before the rollback."""
+"""Read the last output of tasks from their nodes, for a failed deploy or a finding."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken
 from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import NotFound, SkepError, Unavailable
-from skep.api.frames import HEADER
+from skep.api.frames import HEADER, Stream
 from skep.api.types.containers import Health
 from skep.api.types.stacks import FailedTask
 from skep.process.clock import Clock
@@ -47,24 +47,31 @@ async def read_failed_tasks(
     open_stream: OpenStream, clock: Clock, view: View, tasks: Sequence[Task]
 ) -> list[FailedTask]:
     """Return the records of tasks, with their output or the reason why it is missing."""
-
-    async def time_out() -> TaskOutput:
-        await clock.sleep(TIMEOUT_S)
-        return TaskOutput(problem=f"its log is missing: no response within {TIMEOUT_S:g} s")
-
     outputs = await asyncio.gather(
-        *(wait_first(_read_output(open_stream, view, task), time_out()) for task in tasks)
+        *(read_output(open_stream, clock, view, task, MAX_LINES, TIMEOUT_S) for task in tasks)
     )
     return [describe_failed_task(view, *pair) for pair in zip(tasks, outputs, strict=True)]
 
 
-async def _read_output(open_stream: OpenStream, view: View, task: Task) -> TaskOutput:
+async def read_output(
+    open_stream: OpenStream, clock: Clock, view: View, task: Task, tail: int, timeout_s: float
+) -> TaskOutput:
+    """Return a task's last `tail` lines, not yet masked, or the reason why they are missing."""
+
+    async def time_out() -> TaskOutput:
+        await clock.sleep(timeout_s)
+        return TaskOutput(problem=f"its log is missing: no response within {timeout_s:g} s")
+
+    return await wait_first(_read_output(open_stream, view, task, tail), time_out())
+
+
+async def _read_output(open_stream: OpenStream, view: View, task: Task, tail: int) -> TaskOutput:
     if not is_up(view.nodes.get(task.node_id)):
         return TaskOutput(problem="its log is missing: the node is down")
     health = b""
     try:
         health = _parse_health(await _get(open_stream, task, "json"))
-        log = await _get(open_stream, task, "logs", f"stdout=1&stderr=1&tail={MAX_LINES}")
+        log = await _get(open_stream, task, "logs", f"stdout=1&stderr=1&tail={tail}")
     except NotFound:
         return await _read_kept_output(open_stream, view, task)
     except SkepError as error:
@@ -72,7 +79,9 @@ async def _read_output(open_stream: OpenStream, view: View, task: Task) -> TaskO
     except (StreamBroken, ConnectionError, msgspec.DecodeError):
         return TaskOutput(health=health, problem="its log is missing: the response was broken")
     container = task.spec.ContainerSpec
-    return TaskOutput(log if container and container.TTY else _join_frames(log), health)
+    if container and container.TTY:
+        return TaskOutput(log, health)
+    return TaskOutput(_join_frames(log), health, stderr=_join_frames(log, Stream.STDERR))
 
 
 async def _read_kept_output(open_stream: OpenStream, view: View, task: Task) -> TaskOutput:
@@ -114,10 +123,12 @@ def _parse_health(body: bytes) -> bytes:
     return (last.Output.strip() or f"(no output; exit code {last.ExitCode})").encode()
 
 
-def _join_frames(data: bytes) -> bytes:
+def _join_frames(data: bytes, only: Stream | None = None) -> bytes:
     payloads, offset = [], 0
     while offset + HEADER.size <= len(data):
         start = offset + HEADER.size
-        offset = start + HEADER.unpack_from(data, offset)[1]
-        payloads.append(data[start:offset])
+        stream, length = HEADER.unpack_from(data, offset)
+        offset = start + length
+        if only is None or stream == only:
+            payloads.append(data[start:offset])
     return b"".join(payloads)

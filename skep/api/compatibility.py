@@ -207,6 +207,12 @@ WHOLE_RELEASES: Final = BehaviorChange(
     "lack of memory",
     level=CompatibilityLevel.V0_4,
 )
+FINDING_DETAILS: Final = BehaviorChange(
+    "a finding of `skep status`",
+    "has two lines",
+    "also has the change that came just before it, and its task's last lines",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",
@@ -416,6 +422,18 @@ CORRECTIONS: Final = (
         "a service whose tasks keep crashing after more than 10 seconds",
         "counts as healthy between two crashes",
         "is an error of `skep status`, and fails a deploy that is still in progress",
+    ),
+    _ungated(
+        "a service whose requests fail or whose volume is full, or a scheduled job during the "
+        "run after a failed one",
+        "counts as healthy",
+        "is an error of `skep status`",
+    ),
+    _ungated(
+        "a service that has become slow, restarts often, was killed for lack of memory, or has "
+        "a volume that is low on space",
+        "is not reported",
+        "is a warning of `skep status`, so `--strict` exits with 1",
     ),
     _ungated(
         "`skep.depends_on` for a release that has run",

@@ -77,7 +77,7 @@ async def _observe(
     else:
         status = await get_cluster_status(manager)
         partition_message = "" if status.HasQuorum else await explain_missing_leader()
-    collector, health = env.rollout_collector(), env.health()
+    collector, health, verdicts = env.rollout_collector(), env.health(), env.traffic_verdicts()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
     members = [(member.Hostname or member.NodeID, member) for member in status.Members]
@@ -93,6 +93,7 @@ async def _observe(
         ],
         gateway_reports=None if collector is None else dict(collector.reports.latest),
         health_reports={} if health is None else dict(health.latest),
+        traffic_problems={} if verdicts is None else dict(verdicts.problems),
         audit_problems=audit_problems if env.rights is UNRESTRICTED else (),
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
         has_cluster_wide_access=env.rights is UNRESTRICTED

@@ -8,29 +8,40 @@ from fastapi import APIRouter, Depends, Request
 
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.inspect import inspect_cluster
-from manager.routing.dependencies import Manager, get_cluster_env
+from manager.monitoring.overview.output import add_output
+from manager.routing.dependencies import Manager, Query, get_cluster_env
 from manager.routing.local_call import IS_STALE_KEY
 from manager.tasks.index_cache import Indexes
 from skep.api.audit.recorder import AuditRecorder
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
+from skep.api.http.principals import annotate
 from skep.api.types.overview import Overview
 
 Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 
+_QUERY = {"output": (bool, "Add the last lines of the tasks that explain the first problems.")}
+
 router = APIRouter()
 
 
-@router.get("/cluster/overview", openapi_extra=describe(Overview))
+@router.get("/cluster/overview", openapi_extra=describe(Overview, query=_QUERY))
 async def get_overview(
-    request: Request, env: Env, manager: Manager, indexes: Indexes
+    request: Request, env: Env, manager: Manager, indexes: Indexes, query: Query
 ) -> JsonResponse:
     """List the cluster's problems and the changes in progress. Works without a leader."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     recorder: AuditRecorder | None = getattr(request.app.state, "audit", None)
     problems = [] if recorder is None else recorder.list_problems()
-    return JsonResponse(
-        await inspect_cluster(
-            env, manager, is_stale=is_stale, audit_problems=problems, indexes=indexes
-        )
+    wants_output = query.boolean("output")
+    overview = await inspect_cluster(
+        env, manager, is_stale=is_stale, audit_problems=problems, indexes=indexes
     )
+    if wants_output:
+        open_stream = request.app.state.open_stream
+        overview = await add_output(
+            overview, env.store.view(), env.rights, open_stream, manager.clock
+        )
+        services = [finding.Name for finding in overview.Problems if finding.Output]
+        annotate(request.scope, services=[*dict.fromkeys(services)])
+    return JsonResponse(overview)

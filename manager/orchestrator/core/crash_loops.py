@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Final
 
 from manager.orchestrator.core.defaults import restart_policy
-from manager.state.objects.task import CrashCount, Task
-from skep.api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState
+from manager.state.objects.task import Crash, CrashCause, CrashCount, Task
+from skep.api.types.tasks import NODE_RESTARTED, OUT_OF_MEMORY, UNHEALTHY, TaskSpec, TaskState
 from skep.process.printable import sanitize_line
-from skep.process.times import MINUTE_NS, SECOND_NS
+from skep.process.times import DAY_NS, MINUTE_NS, SECOND_NS
 
 STABLE_NS: Final = 10 * MINUTE_NS
 """How long a slot must run without a crash before its earlier crashes are forgotten."""
@@ -25,6 +25,10 @@ CRASH_LOOP_EXITS: Final = 2
 EARLY_EXIT_NS: Final = 10 * SECOND_NS
 """A task that ends within this time after its start counts as an early exit."""
 
+RECENT_NS: Final = DAY_NS
+"""How long a slot remembers its single crashes."""
+
+_MAX_RECENT_CRASHES: Final = 8
 _OUTLAST_FACTOR: Final = 3
 _MAX_ERROR_LENGTH: Final = 200
 
@@ -37,9 +41,12 @@ def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
     earlier = (
         task.crashes if task.crashes and ended_ns < _get_expiry_ns(task, task.crashes) else None
     )
+    recent = [c for c in _get_recent(task) if ended_ns - c.time_ns < RECENT_NS]
     if task.status.State is not TaskState.FAILED or task.status.Err.endswith(NODE_RESTARTED):
-        return earlier
-    run_ns = ended_ns - task.running_ns if task.running_ns else 0
+        return task.crashes if recent else earlier
+    run_ns, cause = ended_ns - task.running_ns if task.running_ns else 0, _classify(task)
+    if run_ns >= EARLY_EXIT_NS or cause is CrashCause.OUT_OF_MEMORY:
+        recent.append(Crash(task.id, ended_ns, cause))
     return CrashCount(
         count=earlier.count + 1 if earlier else 1,
         first_ns=earlier.first_ns if earlier else ended_ns,
@@ -48,7 +55,24 @@ def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
         longest_run_ns=max(earlier.longest_run_ns, run_ns) if earlier else 0,
         task_id=task.id,
         error=sanitize_line(task.status.Err or task.status.State.value, _MAX_ERROR_LENGTH),
+        recent=tuple(recent[-_MAX_RECENT_CRASHES:]),
     )
+
+
+def _get_recent(task: Task) -> tuple[Crash, ...]:
+    return task.crashes.recent if task.crashes else ()
+
+
+def _classify(task: Task) -> CrashCause:
+    if OUT_OF_MEMORY in task.status.Err:
+        return CrashCause.OUT_OF_MEMORY
+    return CrashCause.UNHEALTHY if UNHEALTHY in task.status.Err else CrashCause.EXIT
+
+
+def has_recent_crashes(task: Task) -> bool:
+    """Return whether a live task has inherited single crashes, which may have expired since."""
+    is_live = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+    return is_live and bool(_get_recent(task))
 
 
 def is_in_slow_loop(task: Task) -> bool:

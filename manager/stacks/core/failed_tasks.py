@@ -33,12 +33,14 @@ _FAILED_DEPLOY_STATES: Final = (DeployState.ROLLING_BACK, DeployState.ROLLBACK_F
 class TaskOutput(Struct, frozen=True):
     """The tail of a task's log and the output of its last failed health check.
 
-    If they could not be read, `problem` gives the reason.
+    If they could not be read, `problem` gives the reason. `stderr` is the part of `log` that
+    was written to the standard error.
     """
 
     log: bytes = b""
     health: bytes = b""
     problem: str = ""
+    stderr: bytes = b""
 
 
 def is_failure(before: StackRevision, after: StackRevision) -> bool:

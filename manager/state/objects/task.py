@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
 from sys import intern
 
 from msgspec import Struct, field
@@ -39,11 +40,29 @@ class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
     failed_ns: int = 0
 
 
+class CrashCause(StrEnum):
+    """Why a task failed."""
+
+    EXIT = "exit"
+    OUT_OF_MEMORY = "out-of-memory"
+    UNHEALTHY = "unhealthy"
+
+
+class Crash(Struct, frozen=True, gc=False):
+    """The failure of one task."""
+
+    task_id: str
+    time_ns: int
+    cause: CrashCause
+
+
 class CrashCount(Struct, frozen=True, kw_only=True, gc=False):
     """The recent crashes of the tasks that preceded a task in its slot.
 
     longest_run_ns:  the longest time that a task ran between two of the crashes.
     task_id, error:  the task and the error of the last crash.
+    recent:          the last crashes of a day, oldest first, also from before the count was reset.
+                     Early exits are left out, unless they were for lack of memory.
     """
 
     count: int
@@ -52,6 +71,7 @@ class CrashCount(Struct, frozen=True, kw_only=True, gc=False):
     longest_run_ns: int
     task_id: str
     error: str
+    recent: tuple[Crash, ...] = ()
 
 
 class OneOff(Struct, frozen=True, kw_only=True, gc=False):

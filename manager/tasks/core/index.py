@@ -39,6 +39,7 @@ class IndexedTasks:
         # Maps each slot to (task count, steady task count). A steady task needs no attention.
         self._slots: dict[int, tuple[int, int]] = {}
         self._unsteady_slots: set[int] = set()
+        self._restarted_ids: set[str] = set()
 
     def select(self, selection: TaskSelection) -> list[TaskEntry]:
         """Return the task list for a selection."""
@@ -49,7 +50,12 @@ class IndexedTasks:
     def count_slots(self) -> SlotCounts:
         """Return the counts of a replicated service's steady and unsteady slots."""
         unsteady = tuple(self._unsteady_slots)
-        return SlotCounts(len(self._slots) - len(unsteady), unsteady, self._running_error_count > 0)
+        return SlotCounts(
+            len(self._slots) - len(unsteady),
+            unsteady,
+            self._running_error_count > 0,
+            tuple(self._restarted_ids),
+        )
 
     def add(self, entry: TaskEntry) -> None:
         """Add a task."""
@@ -58,6 +64,8 @@ class IndexedTasks:
             insort(self.current, entry)
         if entry.has_problem:
             insort(self.problems, entry, key=get_recency_key)
+        if entry.has_recent_crashes:
+            self._restarted_ids.add(entry.id)
         self._count(entry, 1)
 
     def remove(self, entry: TaskEntry) -> None:
@@ -68,6 +76,7 @@ class IndexedTasks:
         if entry.has_problem:
             position = bisect_left(self.problems, get_recency_key(entry), key=get_recency_key)
             del self.problems[position]
+        self._restarted_ids.discard(entry.id)
         self._count(entry, -1)
 
     def _count(self, entry: TaskEntry, sign: int) -> None:
@@ -179,8 +188,10 @@ class SlotCounts(Struct, frozen=True):
     """The slot counts of a replicated service, which let status reports skip steady slots.
 
     A slot is *steady* if it has a task that needs no attention: see `is_steady`.
+    `restarted_ids` are the tasks for which `has_recent_crashes` holds.
     """
 
     steady_count: int
     unsteady_slots: Collection[int]
     has_running_errors: bool
+    restarted_ids: Collection[str] = ()

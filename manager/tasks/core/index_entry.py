@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.orchestrator.core.crash_loops import is_steady
+from manager.orchestrator.core.crash_loops import has_recent_crashes, is_steady
 from manager.orchestrator.core.reload_progress import get_reload_error
 from manager.reporting.search import get_image_name, join_searchable
 from manager.state.objects.node import Node
@@ -42,6 +42,7 @@ class TaskEntry(Struct, frozen=True, gc=False, kw_only=True, order=True):
     is_desired: bool
     is_steady: bool
     has_running_error: bool
+    has_recent_crashes: bool
     restarts: int
     reservation: ResourceAmount
 
@@ -73,6 +74,7 @@ def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
         is_steady=task.desired_state < TaskState.REMOVE and is_steady(task, is_node_up=is_node_up),
         has_running_error=bool(error) and (state is TaskState.RUNNING or bool(task.ending_task_id)),
         restarts=task.attempt if is_wanted and is_latest_run else 0,
+        has_recent_crashes=has_recent_crashes(task),
         reservation=get_resources(task)[0] if should_run and is_node_up else _NO_RESOURCES,
     )
 

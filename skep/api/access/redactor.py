@@ -87,6 +87,8 @@ class Redactor:
 
     def _get_object_clearance(self, kind: ObjectKind, struct: Struct) -> Clearance:
         ref = getattr(struct, kind.ref_field) if kind.ref_field else self._request.target
+        if kind.is_optional and not ref:
+            return self.clearance
         key = kind.kind, ref
         if key not in self._clearance_cache:
             self._clearance_cache[key] = self._look_up_clearance(kind, ref)

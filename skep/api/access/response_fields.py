@@ -41,6 +41,9 @@ OBJECT_KINDS: Final = {
     "skep.api.types.images.ImageInspect": ObjectKind("image", "ImageInspect"),
     "skep.api.types.images.ImageSummary": ObjectKind("image", "ImageInspect", "Id"),
     "skep.api.types.networks.Network": ObjectKind("network", "NetworkInspect", "Id"),
+    "skep.api.types.overview.Finding": ObjectKind(
+        "service", "ServiceInspect", "ServiceID", is_optional=True
+    ),
     "skep.api.types.secrets.Secret": ObjectKind("secret", "SecretInspect", "ID"),
     "skep.api.types.services.Service": ObjectKind("service", "ServiceInspect", "ID"),
     "skep.api.types.system.BuildCache": ObjectKind("build"),
@@ -291,7 +294,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.overview": {
         "StatusAdvice": classify("Reason Names Command", Message=MESSAGE),
-        "Finding": classify("Reason Kind Name Command After TaskID", Message=MESSAGE, Output=LOGS),
+        "Finding": classify("Reason Kind Name Command After TaskID ServiceID", Message=MESSAGE, Output=LOGS),
     },
     "skep.api.types.providers": {
         "JobRule": classify("User Claims"),

@@ -71,11 +71,13 @@ class ObjectKind(Struct, frozen=True):
     kind:       the resource kind on which the user's rights are checked.
     operation:  the operation that inspects one object; "" if the objects have no single owner.
     ref_field:  the field that holds the id or name to inspect; "" to use the request's target.
+    is_optional:  if that field is empty, the value belongs to no such object.
     """
 
     kind: Resource
     operation: str = ""
     ref_field: str = ""
+    is_optional: bool = False
 
 
 def classify(public: str = "", **others: FieldVisibility) -> Mapping[str, FieldVisibility]:

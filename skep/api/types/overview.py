@@ -36,7 +36,9 @@ class Finding(Struct, frozen=True, kw_only=True):
     Command:  the command to run next.
     After:    the change that came just before the problem, such as a deploy; "" if none did.
     TaskID:   the task whose log is most likely to explain the problem.
-    Output:   that task's last lines.
+    ServiceID:
+              that task's service; set whenever `After` or `TaskID` is.
+    Output:   a few of that task's last lines, preferably errors; only on request.
     """
 
     Level: FindingLevel
@@ -47,6 +49,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     Command: str
     After: str = ""
     TaskID: str = ""
+    ServiceID: str = ""
     Output: list[str] = field(default_factory=list)
 
 

@@ -12,17 +12,19 @@ from http import HTTPStatus
 from threading import Thread
 from typing import Any, TypeVar
 
+from skep.api.compatibility import FINDING_DETAILS
 from skep.api.errors import SkepError
 from skep.api.types.overview import MANAGER_SILENT, Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
-from skep.client.connection.node import fetch_node_problems
+from skep.client.connection.node import fetch_compatibility_level, fetch_node_problems
 from skep.client.core.diagnosis import add_node_problems
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import print_hazards
 from skep.client.output.terminal import Color, colored, print_error
+from skep.process.printable import escape_control_characters
 
 T = TypeVar("T")
 
@@ -47,14 +49,18 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _show_status(args: argparse.Namespace) -> int:
-    overview = _fetch_overview(connect(args))
+    api = connect(args)
+    overview = _fetch_overview(api)
+    has_details = not args.quiet and _shows_details(api, overview)
+    if has_details and not overview.IsStale and any(f.TaskID for f in overview.Problems):
+        overview = _fetch_with_output(api, overview)
     failing_levels = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
     names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing_levels)
     if not args.quiet and not args.format:
         print_hazards(overview.Hazards[:_MAX_HAZARDS])
         if len(overview.Hazards) > _MAX_HAZARDS:
             print_error("There are more hazards: see `skep status --format json`.")
-    print_object(args, overview, names if args.quiet else _format_overview(overview))
+    print_object(args, overview, names if args.quiet else _format_overview(overview, has_details))
     for advice in () if args.quiet or args.format else overview.Advice:
         sys.stdout.flush()
         print_error(f"\nAdvice: {advice.Message}.\n  $ {advice.Command}")
@@ -92,6 +98,26 @@ def _fetch_overview(api: ApiClient) -> Overview:
     return add_node_problems(overview, get_local_problems())
 
 
+def _shows_details(api: ApiClient, overview: Overview) -> bool:
+    """Return whether findings have details, and the cluster's level lets them be printed."""
+    if not any(finding.After or finding.TaskID for finding in overview.Problems):
+        return False
+    try:
+        return not FINDING_DETAILS.is_disabled_at(fetch_compatibility_level(api))
+    except SkepError:
+        return False
+
+
+def _fetch_with_output(api: ApiClient, overview: Overview) -> Overview:
+    """Fetch the overview again, with tasks' output. Unlike the first request, this is audited."""
+    try:
+        detailed = api.get("/cluster/overview", Overview, query={"output": 1})
+    except SkepError as error:
+        print_error(f"skep status: cannot read the tasks' last lines: {error.message}")
+        return overview
+    return overview if detailed.IsStale else detailed
+
+
 def _fetch_local_problems(api: ApiClient) -> list[Finding]:
     try:
         return fetch_node_problems(api, should_probe_paths=False)
@@ -113,7 +139,7 @@ def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:
     return future
 
 
-def _format_overview(overview: Overview) -> Iterator[str]:
+def _format_overview(overview: Overview, has_details: bool) -> Iterator[str]:
     if overview.IsStale and not overview.Nodes:
         yield colored("No manager answers here, so this is only the node's own view.", "red")
         yield from _format_section("wrong", overview.Problems, len(overview.Problems))
@@ -125,22 +151,33 @@ def _format_overview(overview: Overview) -> Iterator[str]:
         yield colored("There is no leader, so the rest may be stale.", "red")
     counts = overview.Counts
     yield from _format_section(
-        "wrong", overview.Problems, counts[Level.ERROR] + counts[Level.WARNING]
+        "wrong", overview.Problems, counts[Level.ERROR] + counts[Level.WARNING], has_details
     )
     yield from _format_section(
         "changing", overview.Changes, counts[Level.WAITING] + counts[Level.PROGRESS]
     )
 
 
-def _format_section(title: str, findings: Sequence[Finding], total: int) -> Iterator[str]:
+def _format_section(
+    title: str, findings: Sequence[Finding], total: int, has_details: bool = False
+) -> Iterator[str]:
     yield ""
     yield colored(f"{title.capitalize()}:", "bold") if findings else f"Nothing is {title}."
     for finding in findings:
         level = colored(f"{finding.Level:{_LEVEL_WIDTH}}", _COLORS[finding.Level])
         yield f"  {level}  {_format_object(finding)}: {finding.Message}"
+        for line in _format_details(finding) if has_details else ():
+            yield f"  {'':{_LEVEL_WIDTH}}  {escape_control_characters(line)}"
         yield f"  {'':{_LEVEL_WIDTH}}  {colored(f'$ {finding.Command}', 'dim')}"
     if total > len(findings):
         yield f"  and {total - len(findings)} more"
+
+
+def _format_details(finding: Finding) -> Iterator[str]:
+    if finding.After:
+        yield f"after {finding.After}"
+    for line in finding.Output:
+        yield f"| {line}"
 
 
 def _format_object(finding: Finding) -> str:
@@ -149,7 +186,9 @@ def _format_object(finding: Finding) -> str:
 
 STATUS = Command(
     description="Show the cluster's problems and the changes in progress, each with the command to "
-    "run next. Without a leader, and on a worker, it shows the problems that the node sees.\n\n"
+    "run next. A service's problem also has the change that came just before it, and its task's "
+    "last lines. Without a leader, and on a worker, it shows the problems that the node "
+    "sees.\n\n"
     "Exit with 1 if there is an error; otherwise with 3 if a change waits for your decision.",
     examples=("skep status", "skep status -q --strict", "skep status --format json"),
     add_arguments=_add_arguments,

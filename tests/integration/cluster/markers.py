@@ -37,6 +37,7 @@ _OWN_REFS = {"JobRunInspect": ["shop_job"]}
 _QUERIES = {
     "CanI": "verb=list&kind=service",
     "ClusterEventStream": "since=0&follow=0",
+    "ClusterOverview": "output=1",
     "ContainerList": "all=1",
     "ContainerStats": "stream=0&one-shot=1",
     "ImageAttestations": "statement=1",

@@ -121,6 +121,7 @@ def test_status_names_each_cause_and_the_next_command(follower: Host) -> None:
 
     output = shell.run(follower, example("monitoring.md", "status"), 1)
     assert "service/migrate: 0 of 1 tasks run: crash loop: task: non-zero exit (3)" in output
+    assert "| no database" in output
     assert "$ skep service ps --no-trunc gpu" in output
     assert shell.run(follower, "skep status -q", 1).split() == [
         f"service/{name}" for name in sorted(expected)

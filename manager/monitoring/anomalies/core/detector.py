@@ -122,8 +122,10 @@ class Detector:
             return False
         if self._frequency.is_high(self._hits, self._trials):
             return True
-        # At least two reports of each gateway, since all of them report the same bad moment.
-        span_s = max(self._patience.min_s, burst.first_round_s - burst.start_s + _ROUND_S)
+        # All gateways report the same bad moment, so give them time for their next reports.
+        if now_s - burst.first_round_s < _ROUND_S:
+            return False
+        span_s = max(self._patience.min_s, _ROUND_S)
         if burst.is_restart or now_s < self.cautious_until_s:
             span_s = max(span_s, _CAUTIOUS_SPAN_S)
         if (usual := self._usual.get_largest(now_s)) is not None:

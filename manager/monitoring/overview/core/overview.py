@@ -31,12 +31,20 @@ from manager.monitoring.overview.core.cluster import (
 )
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
+from manager.monitoring.overview.core.recent_changes import RecentChanges
+from manager.monitoring.overview.core.running_tasks import (
+    TaskProblems,
+    check_task_problems,
+    check_traffic,
+    group_task_problems,
+)
+from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.monitoring.overview.core.tasks import check_credentials, check_tasks
 from manager.orchestrator.data_loss.core.hazards import check_stranded_data, list_cluster_risks
 from manager.overload.core.lag import check_evictions, check_overload
 from manager.reporting.finding import FindingCheck, FindingSubject
+from manager.reporting.traffic_verdicts import TrafficProblem
 from manager.state.core.query import View
-from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
@@ -79,6 +87,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
     health_reports: Mapping[str, HealthReport] = {}
+    traffic_problems: Mapping[str, Sequence[TrafficProblem]] = {}
     registry_mirrors: Sequence[str] = ()
     provider_failures: Mapping[str, str] = {}
     audit_problems: Sequence[str] = ()
@@ -159,14 +168,13 @@ def _iter_checks(
     yield "stacks", partial(check_stacks, view, now_ns)
     yield "signed images", partial(check_trust, view, observed.registry_mirrors, now_ns)
     yield "local images", partial(check_local_images, view, now_ns)
-    summaries = TaskSummaries(view)
+    summaries, changes = TaskSummaries(view), RecentChanges(view)
+    task_problems = group_task_problems(view, reports)
     for service in view.services.scan():
         if not service.is_removed:
-            slot_counts = observed.slot_counts.get(service.id)
-            yield (
-                "a service",
-                partial(_check_service, view, summaries, service, slot_counts, now_ns),
-            )
+            reporter = ServiceReporter(view, service, changes, now_ns)
+            problems = task_problems.get(service.id, ())
+            yield "a service", partial(_check_service, reporter, summaries, observed, problems)
     yield "volumes", partial(check_stranded_data, view)
     yield "backups", partial(check_data, view, now_ns)
     yield from observed.secret_checks(view, now_ns)
@@ -181,13 +189,17 @@ def _check_scopes(view: View) -> Iterator[Finding]:
 
 
 def _check_service(
-    view: View,
+    reporter: ServiceReporter,
     summaries: TaskSummaries,
-    service: Service,
-    slot_counts: SlotCounts | None,
-    now_ns: int,
+    observed: Observations,
+    task_problems: TaskProblems,
 ) -> Iterator[Finding]:
-    yield from check_tasks(view, summaries, service, now_ns, slot_counts)
+    view, service, now_ns = reporter.view, reporter.service, reporter.now_ns
+    slot_counts = observed.slot_counts.get(service.id)
+    yield from check_tasks(reporter, summaries, slot_counts)
+    if task_problems:
+        yield from check_task_problems(reporter, task_problems)
+    yield from check_traffic(reporter, observed.traffic_problems.get(service.id, ()))
     if slot_counts is None or slot_counts.has_running_errors:
         yield from summaries.compute("credentials", service, check_credentials)
     yield from check_socket(view, service)

@@ -1,17 +1,22 @@
-"""Findings about a service's tasks: missing replicas, failing jobs and slow crash loops.
-
-In a *slow* crash loop, a task crashes repeatedly, but runs for a while between the crashes.
-"""
+"""Findings about a service's tasks: missing replicas, failing jobs and credentials."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.monitoring.overview.core.crashes import (
+    check_crashes,
+    describe_error,
+    list_tasks_with_crashes,
+)
+from manager.monitoring.overview.core.jobs import check_scheduled_job, find_failed_runs
+from manager.monitoring.overview.core.recent_changes import WINDOW_NS
+from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.orchestrator.claims.core.placement import (
     WAITS_FOR_DATA,
     describe_serving,
@@ -21,9 +26,7 @@ from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.crash_loops import (
     CRASH_LOOP_EXITS,
     EARLY_EXIT_NS,
-    find_slow_loop,
-    has_outlasted,
-    is_in_slow_loop,
+    count_crashes,
 )
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.replicated import get_replicas
@@ -33,20 +36,17 @@ from manager.orchestrator.core.updater import is_updating
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject, suggest_ps_command
 from manager.stacks.core.exited_servers import is_exited_server
-from manager.stacks.core.history import find_origin_revision
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_up
-from manager.state.queries.revisions import revisions_of
 from manager.state.queries.task_state import is_refused_by_scheduler
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
-from skep.api.labels.table.services import MAY_EXIT
+from skep.api.labels.table.services import MAY_EXIT, SCHEDULE
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import CREDENTIALS_EXPIRED, PULL_STALLED_PREFIX, UNHEALTHY, TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -77,39 +77,38 @@ _DEPENDENCY_EXITED: Final = _UnfilledSlotCause(
 
 
 def check_tasks(
-    view: View,
-    summaries: TaskSummaries,
-    service: Service,
-    now_ns: int,
-    slot_counts: SlotCounts | None,
+    reporter: ServiceReporter, summaries: TaskSummaries, slot_counts: SlotCounts | None
 ) -> Iterator[Finding]:
-    """Report the most severe cause of missing tasks or a failing job, and any slow crash loop.
+    """Report the most severe cause of missing tasks or a failing job, and recent crashes.
 
     slot_counts:  counts from the task index, if available, used to skip *steady* (healthy) slots.
     """
-    if slot_counts is not None and slot_counts.steady_count >= get_replicas(service.spec):
+    view, service = reporter.view, reporter.service
+    is_steady = slot_counts is not None and slot_counts.steady_count >= get_replicas(service.spec)
+    are_slots_filled = is_steady or summaries.get("is_complete", service)
+    findings = [] if are_slots_filled else [*_check_slots(reporter, summaries, slot_counts)]
+    yield from findings
+    has_error = any(finding.Level is Level.ERROR for finding in findings)
+    if service.job is not None and SCHEDULE.is_set(service.spec.Labels) and not has_error:
+        yield from check_scheduled_job(reporter)
+    if any(finding.Reason == "crash-loop" for finding in findings):
         return
-    are_slots_filled = summaries.get("is_complete", service)
-    slot_findings = (
-        [] if are_slots_filled else [*_check_slots(view, summaries, service, now_ns, slot_counts)]
-    )
-    yield from slot_findings
-    if all(finding.Reason != "crash-loop" for finding in slot_findings):
-        tasks = (
-            summaries.compute("looping", service, list_crash_looping_tasks)
-            if slot_counts is None
-            else _list_slot_tasks(view, service, slot_counts.unsteady_slots)
-        )
-        yield from check_crash_loop(view, service, tasks, now_ns)
+    if slot_counts is None:
+        tasks = summaries.compute("crashed", service, list_tasks_with_crashes)
+    else:
+        tasks = [] if is_steady else _list_slot_tasks(view, service, slot_counts.unsteady_slots)
+        ids = set(slot_counts.restarted_ids) - {task.id for task in tasks}
+        tasks += map(view.tasks.require, sorted(ids))
+    has_exit = any(finding.TaskID for finding in findings)
+    for finding in check_crashes(reporter, tasks) if tasks else ():
+        if finding.Reason == "crash-loop" or not has_exit:  # do not report the same crash twice
+            yield finding
 
 
 def _check_slots(
-    view: View,
-    summaries: TaskSummaries,
-    service: Service,
-    now_ns: int,
-    slot_counts: SlotCounts | None,
+    reporter: ServiceReporter, summaries: TaskSummaries, slot_counts: SlotCounts | None
 ) -> Iterator[Finding]:
+    view, service, now_ns = reporter.view, reporter.service, reporter.now_ns
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
     unsteady_tasks = (
         None if slot_counts is None else _list_slot_tasks(view, service, slot_counts.unsteady_slots)
@@ -148,10 +147,32 @@ def _check_slots(
             return
     elif cause.reason == "slow-start" and wait_reason:
         cause = replace(cause, message=f"{_SLOW_START_MESSAGE}: waits for {wait_reason}")
-    name, command = service.spec.Name, _suggest_command(service, cause)
     counts = f"{running} of {desired} tasks run: " if service.job is None else ""
-    message = counts + cause.message
-    yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
+    started_ns = min(map(_estimate_start_ns, unfilled), default=0)
+    window_ns = WINDOW_NS
+    if service.job is not None and (runs := find_failed_runs(view, service)) is not None:
+        started_ns, window_ns = runs.started_ns, runs.window_ns
+    yield reporter.report(
+        cause.level,
+        cause.reason,
+        counts + cause.message,
+        _suggest_command(service, cause),
+        task_id=cause.log_task_id,
+        started_ns=0 if cause.level is Level.PROGRESS else started_ns,
+        window_ns=window_ns,
+    )
+
+
+def _estimate_start_ns(tasks: list[Task]) -> int:
+    """Return when an unfilled slot began to fail, given its tasks, oldest first."""
+    newest = tasks[-1]
+    ended = [task for task in tasks if task.ended_ns and task.spec == newest.spec]
+    if not ended or not (newest.ended_ns or newest.attempt):
+        return newest.meta.created_ns
+    last = ended[-1]
+    crashes = count_crashes(last, last.spec, last.ended_ns)
+    is_crash = crashes is not None and crashes.task_id == last.id
+    return crashes.first_ns if crashes and is_crash else last.ended_ns
 
 
 def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
@@ -271,7 +292,7 @@ def _describe_start(view: View, newest: Task, now_ns: int) -> _UnfilledSlotCause
 
 
 def _describe_failure(task: Task, prefix: str, reason: str) -> _UnfilledSlotCause:
-    error = task.status.Err or "the container exited with 0"
+    error = describe_error(task.status.Err, task.spec) or "the container exited with 0"
     container = task.status.ContainerStatus
     if UNHEALTHY in error:
         return _UnfilledSlotCause("unhealthy", f"{prefix}: {error}", log_task_id=task.id)
@@ -279,51 +300,3 @@ def _describe_failure(task: Task, prefix: str, reason: str) -> _UnfilledSlotCaus
         reason = "image" if _IMAGE_ERROR.search(error) else "rejected"
         return _UnfilledSlotCause(reason, f"a task cannot start: {error}")
     return _UnfilledSlotCause(reason, f"{prefix}: {error}", log_task_id=task.id)
-
-
-def list_crash_looping_tasks(view: View, service: Service) -> list[Task]:
-    """Return the tasks that `check_crash_loop` may report, regardless of the current time."""
-    return [*filter(is_in_slow_loop, view.tasks.by(service=service.id))]
-
-
-def check_crash_loop(
-    view: View, service: Service, tasks: Iterable[Task], now_ns: int
-) -> Iterator[Finding]:
-    """Report slow crash loops.
-
-    The level drops to a warning once every task has run far longer than its crashed predecessors.
-    """
-    loops = [(task, crashes) for task in tasks if (crashes := find_slow_loop(task, now_ns))]
-    if not loops:
-        return
-    task, last = max(loops, key=lambda loop: loop[1].last_ns)
-    count = sum(crashes.count for _, crashes in loops)
-    span_ns = now_ns - min(crashes.first_ns for _, crashes in loops)
-    message = (
-        f"crash loop: {count} crashes in {_format_span(span_ns)}"
-        f"{_describe_origin(view, service, task)}: {last.error}"
-    )
-    has_recovered = all(has_outlasted(task, crashes, now_ns) for task, crashes in loops)
-    name = service.spec.Name
-    log_source = last.task_id if last.task_id in view.tasks else name
-    command = f"skep service logs --tail 20 {log_source}"
-    level = Level.WARNING if has_recovered else Level.ERROR
-    yield FindingSubject("service", name).report(level, "crash-loop", message, command)
-
-
-def _describe_origin(view: View, service: Service, task: Task) -> str:
-    """Describe the stack or service revision that introduced a task's spec."""
-    stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
-    if task.spec == service.spec.TaskTemplate and (
-        origin := find_origin_revision(view, stack, service)
-    ):
-        return f", since revision {origin.number} of stack {stack}"
-    numbers = [r.number for r in revisions_of(view, service.id) if r.spec.TaskTemplate == task.spec]
-    return f", since revision {numbers[-1]} of the service" if numbers else ""
-
-
-def _format_span(span_ns: int) -> str:
-    seconds = span_ns // SECOND_NS
-    if seconds < 120:
-        return f"{seconds} s"
-    return f"{seconds // 60} min" if seconds < 7200 else f"{seconds // 3600} h"

@@ -7,6 +7,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from itertools import islice
 from typing import Final
+from urllib.parse import parse_qs
 
 import msgspec
 from msgspec import Struct
@@ -61,13 +62,15 @@ _REFUSAL_PREFIX: Final = "permission denied: "
 def get_verb(request: AccessRequest) -> str:
     """Return the verb to record for a request.
 
-    The operation table lists only the minimum required right, so two operations override its verb.
+    The operation table lists only the minimum required right, so some operations override it.
     """
     match request.operation.name:
         case "ServiceUpdate":
             return "update"
         case "SwarmInspect" if request.checked_rights is UNRESTRICTED:
             return "reveal"  # an administrator gets the join tokens
+        case "ClusterOverview" if "output" in parse_qs(request.query.decode("latin-1")):
+            return "logs"
         case _:
             return request.operation.action
 

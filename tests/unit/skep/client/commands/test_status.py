@@ -63,3 +63,33 @@ def test_manager_that_hangs_is_named(scripted_daemon: ScriptedDaemon, monkeypatc
         released.set()
 
     assert "its own manager is unreachable" in capsys.readouterr().out
+
+
+def build_overview(**details):
+    problem = {"Level": "error", "Reason": "exited", "Kind": "service", "Name": "web"}
+    return 200, {
+        "IsStale": False,
+        "Nodes": 1,
+        "Services": 1,
+        "Counts": {"error": 1, "warning": 0, "waiting": 0, "progress": 0},
+        "Problems": [
+            {**problem, "Message": "down", "Command": "x", "After": "a deploy", "TaskID": "t"}
+            | details
+        ],
+        "Changes": [],
+    }
+
+
+@pytest.mark.parametrize(
+    ("level", "responses", "details"),
+    [
+        ("0.3.0", [], []),
+        ("0.4.0", [build_overview(Output=["\x1b[2Jfatal"])], ["after a deploy", "| \\x1b[2Jfatal"]),
+        ("0.4.0", [(500, {"message": "no audit log"})], ["after a deploy"]),
+    ],
+)
+def test_details_are_escaped_and_need_the_level(level, responses, details, capsys):
+    assert run_scripted([build_overview(), *responses], "status", level=level) == 1
+
+    lines = [line.strip() for line in capsys.readouterr().out.splitlines()]
+    assert lines[3:-2] == ["error     service/web: down", *details, "$ x"]

@@ -1,0 +1,85 @@
+"""Findings about a job's failed runs, read from the tasks that its history keeps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+
+from manager.monitoring.overview.core.crashes import describe_error
+from manager.monitoring.overview.core.recent_changes import WINDOW_NS
+from manager.monitoring.overview.core.service_reporter import ServiceReporter
+from manager.orchestrator.core.draft import get_slot_key
+from manager.reporting.finding import format_span
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.tasks import TaskState
+from skep.process.times import DAY_NS
+
+
+class FailedRuns(Struct, frozen=True):
+    """A job's failed runs since its last successful run.
+
+    task:        the last task that failed.
+    started_ns:  when the first of these runs began.
+    window_ns:   the time between the successful run and then; any change in it may be the cause.
+    """
+
+    task: Task
+    started_ns: int
+    window_ns: int
+
+
+def find_failed_runs(view: View, service: Service) -> FailedRuns | None:
+    """Return the failed runs since the last success; runs without a result are skipped."""
+    runs: dict[int, list[Task]] = {}
+    for task in view.tasks.by(service=service.id):
+        if task.job_iteration is not None:
+            runs.setdefault(task.job_iteration, []).append(task)
+    failures: list[Task] = []
+    started_ns, window_ns = 0, DAY_NS
+    for iteration, tasks in sorted(runs.items(), reverse=True):
+        run_started_ns = min(task.meta.created_ns for task in tasks)
+        completed = {get_slot_key(t) for t in tasks if t.status.State is TaskState.COMPLETE}
+        unfinished = [task for task in tasks if get_slot_key(task) not in completed]
+        if failed := [*filter(_has_failed, unfinished)]:
+            failures, started_ns = failures + failed, run_started_ns
+        elif not unfinished and _has_all_slots(service, iteration, [*completed]):
+            window_ns = max(started_ns - run_started_ns, WINDOW_NS)
+            break
+    if not failures:
+        return None
+    return FailedRuns(max(failures, key=lambda task: task.ended_ns), started_ns, window_ns)
+
+
+def check_scheduled_job(reporter: ServiceReporter) -> Iterator[Finding]:
+    """Report a failed run while the next run waits or is in progress."""
+    if (runs := find_failed_runs(reporter.view, reporter.service)) is None:
+        return
+    task = runs.task
+    message = (
+        f"the job failed {format_span(reporter.now_ns - task.ended_ns)} ago, and no run has "
+        f"succeeded since: {describe_error(task.status.Err, task.spec)}"
+    )
+    yield reporter.report(
+        Level.ERROR,
+        "job-failed",
+        message,
+        task_id=task.id,
+        started_ns=runs.started_ns,
+        window_ns=runs.window_ns,
+    )
+
+
+def _has_failed(task: Task) -> bool:
+    return task.status.State in (TaskState.FAILED, TaskState.REJECTED)
+
+
+def _has_all_slots(service: Service, iteration: int, slots: Sequence[object]) -> bool:
+    """Return whether a run has no further tasks to start."""
+    mode = service.spec.Mode.ReplicatedJob
+    is_current = service.job is not None and service.job.iteration == iteration
+    return not is_current or mode is None or len(slots) >= (mode.TotalCompletions or 0)

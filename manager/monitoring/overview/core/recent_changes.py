@@ -1,0 +1,192 @@
+"""Find the change that came just before a service's problem: the `After` of a finding.
+
+Only stored state is read, so every manager finds the same change. A restricted user's view hides
+the objects of other scopes, and with them their changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cache
+from heapq import nlargest
+from typing import Final
+
+from msgspec import Struct
+
+from manager.orchestrator.core.crash_loops import STABLE_NS
+from manager.reporting.finding import format_span, join_names
+from manager.state.core.query import Rows, View
+from manager.state.core.secret_references import list_secret_and_config_ids
+from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
+from manager.state.queries.revisions import revisions_of
+from manager.state.queries.secret_versions import T, get_kind_name, get_original_name, list_versions
+from manager.state.queries.stacks import list_revisions, list_services
+from skep.api.types.contents import Cause
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.tasks import NODE_RESTARTED, TaskState
+from skep.process.printable import sanitize_line
+from skep.process.times import MINUTE_NS, SECOND_NS
+
+WINDOW_NS: Final = 15 * MINUTE_NS
+"""How long before a problem a change may lie."""
+
+_MAX_STACK_CHANGES: Final = 200
+_MAX_TASKS: Final = 500
+_ACTIVE_DEPLOY_STATES: Final = (DeployState.DEPLOYING, DeployState.PAUSED, DeployState.ROLLING_BACK)
+
+
+class _Kind(Struct, frozen=True):
+    """How a kind of change competes with others. The latest change wins.
+
+    handicap_s:  it counts as this much older, so that a cause beats its own effects.
+    delay_s:     it may be stored this long after the estimated start of the problem.
+    max_age_s:   if not 0, it explains no problem that begins later than this.
+    """
+
+    handicap_s: int
+    delay_s: int = 3
+    max_age_s: int = 0
+
+
+_ROTATION: Final = _Kind(handicap_s=0)
+_UPDATE: Final = _Kind(handicap_s=2)
+_CREATION: Final = _Kind(handicap_s=10, max_age_s=30)
+_NODE: Final = _Kind(handicap_s=0, delay_s=30, max_age_s=300)
+_EXIT: Final = _Kind(handicap_s=20, max_age_s=120)
+_OTHER_SERVICE_HANDICAP_NS: Final = 3 * SECOND_NS
+
+
+class _Change(Struct, frozen=True):
+    """A change that concerns `service`. `deploy` is the stack's revision that made it, if any."""
+
+    kind: _Kind
+    time_ns: int
+    text: str
+    service: Service
+    deploy: StackRevision | None = None
+
+
+class RecentChanges:
+    """Looks up changes in one view. It reads each service and stack at most once."""
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+        self._list_own = cache(lambda id_: [*self._iter_changes(view.services.require(id_))])
+        self._list_in_stack = cache(self._read_stack)
+        self._list_deploys = cache(lambda stack: list_revisions(view, stack) if stack else [])
+
+    def describe(self, service: Service, started_ns: int, window_ns: int = WINDOW_NS) -> str:
+        """Describe the last change before a problem that began at `started_ns`; "" if none fits."""
+        stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
+        own = [change for change in self._list_own(service.id) if change.kind is not _EXIT]
+        others = [
+            change
+            for change in (self._list_in_stack(stack, get_owner(service)) if stack else ())
+            if change.service.id != service.id and change.kind is not _CREATION
+        ]
+        changes = [change for change in (*own, *others) if _fits(change, started_ns, window_ns)]
+
+        def rank(change: _Change) -> int:
+            handicap_ns = 0 if change.service.id == service.id else _OTHER_SERVICE_HANDICAP_NS
+            return change.time_ns - change.kind.handicap_s * SECOND_NS - handicap_ns
+
+        if (best := max(changes, key=rank, default=None)) is None:
+            return ""
+        age_ns = started_ns - best.time_ns
+        when = f"{format_span(age_ns)} earlier" if age_ns >= SECOND_NS else "at about the same time"
+        return sanitize_line(f"{_describe_change(best, changes)}, {when}")
+
+    def _read_stack(self, stack: str, owner: str) -> list[_Change]:
+        services = [s for s in list_services(self._view, stack) if get_owner(s) == owner]
+        changes = (change for service in services for change in self._list_own(service.id))
+        return nlargest(_MAX_STACK_CHANGES, changes, key=lambda change: change.time_ns)
+
+    def _iter_changes(self, service: Service) -> Iterator[_Change]:
+        view, name = self._view, service.spec.Name
+        deploys = self._list_deploys(service.spec.Labels.get(NAMESPACE_LABEL, ""))
+        for time_ns, kind, text in (
+            *_iter_updates(view, service),
+            *_iter_rotations(view.secrets, service),
+            *_iter_rotations(view.configs, service),
+        ):
+            yield _Change(kind, time_ns, text, service, _find_deploy(deploys, time_ns))
+        if view.tasks.count(service=service.id) > _MAX_TASKS:
+            return  # one node or task rarely matters to so large a service
+        for task in view.tasks.by(service=service.id):
+            if (node := view.nodes.get(task.node_id)) is not None:
+                for time_ns, event in _iter_node_events(node, task):
+                    text = f"the {event} of node {node.display_name}, which ran {task.slot_name}"
+                    yield _Change(_NODE, time_ns, text, service)
+            if service.job is None and _is_first_exit(task):
+                event = "a crash" if task.status.State is TaskState.FAILED else "an exit"
+                yield _Change(_EXIT, task.ended_ns, f"{event} of service {name}", service)
+
+
+def _fits(change: _Change, started_ns: int, window_ns: int) -> bool:
+    max_age_ns = change.kind.max_age_s * SECOND_NS or window_ns
+    return -change.kind.delay_s * SECOND_NS <= started_ns - change.time_ns <= max_age_ns
+
+
+def _describe_change(change: _Change, others: Sequence[_Change]) -> str:
+    if (deploy := change.deploy) is None:
+        return change.text
+    name = f"the deploy of stack {deploy.stack} (revision {deploy.number})"
+    if change.kind is _ROTATION:
+        return f"{change.text} in {name}"
+    updated = {c.service.spec.Name for c in others if c.deploy is deploy and c.kind is _UPDATE}
+    return f"{name}, which updated {join_names([*updated])}" if updated else name
+
+
+def _find_deploy(deploys: Sequence[StackRevision], time_ns: int) -> StackRevision | None:
+    """Return the deploy that was in progress at a time."""
+    deploy = next((d for d in reversed(deploys) if d.meta.created_ns <= time_ns), None)
+    if deploy is None or deploy.state in _ACTIVE_DEPLOY_STATES:
+        return deploy
+    return deploy if time_ns <= (deploy.progress_ns or deploy.meta.updated_ns) else None
+
+
+def _iter_updates(view: View, service: Service) -> Iterator[tuple[int, _Kind, str]]:
+    name = service.spec.Name
+    yield service.meta.created_ns, _CREATION, f"the creation of service {name}"
+    for revision in revisions_of(view, service.id):
+        if revision.number > 1:
+            text = f"the update of service {name} (revision {revision.number})"
+            yield revision.meta.created_ns, _UPDATE, text
+    # Scaling makes no revision.
+    mode = service.spec.Mode.Replicated
+    previous = service.previous_spec.Mode.Replicated if service.previous_spec else None
+    if mode is not None and mode.Replicas == 0 and previous is not None and previous.Replicas:
+        yield service.meta.updated_ns, _UPDATE, f"the scaling of service {name} to 0 replicas"
+
+
+def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, _Kind, str]]:
+    for used in filter(None, map(rows.get, list_secret_and_config_ids(service.spec.TaskTemplate))):
+        name = get_original_name(used)
+        for record in (r for version in list_versions(rows, name) for r in version.records):
+            if record.number > 1 and record.created_ns > service.meta.created_ns:
+                event = "rollback" if record.cause is Cause.ROLLBACK else "rotation"
+                text = f"the {event} of {get_kind_name(used)} {name} (version {record.number})"
+                yield record.created_ns, _ROTATION, text
+
+
+def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:
+    """Yield the events of a node that have affected one of its tasks."""
+    if task.status.Err.endswith(NODE_RESTARTED):
+        yield task.ended_ns, "restart"
+    events = [] if is_up(node) else [(node.meta.updated_ns, "loss")]
+    events += [(node.drain.started_ns, "drain")] if node.drain else []
+    for time_ns, event in events:
+        if task.meta.created_ns <= time_ns and (not task.ended_ns or task.ended_ns >= time_ns):
+            yield time_ns, event
+
+
+def _is_first_exit(task: Task) -> bool:
+    """Return whether a task has ended by itself, other than in a crash loop."""
+    is_repeated = task.crashes is not None and task.ended_ns - task.crashes.last_ns < STABLE_NS
+    has_exited = task.status.State in (TaskState.FAILED, TaskState.COMPLETE)
+    return has_exited and not is_repeated and not task.consecutive_early_exits

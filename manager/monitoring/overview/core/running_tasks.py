@@ -1,0 +1,88 @@
+"""Findings about tasks that run but do not work: their traffic, memory and volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final, TypeAlias
+
+from manager.monitoring.overview.core.crashes import describe_error
+from manager.monitoring.overview.core.service_reporter import ServiceReporter
+from manager.reporting.finding import format_span
+from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from manager.state.core.query import View
+from manager.state.objects.task import Task
+from skep.api.types.node_health import HealthReport, TaskFault, TaskProblem
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.tasks import OUT_OF_MEMORY, TaskState
+
+TaskProblems: TypeAlias = Sequence[tuple[Task, TaskProblem]]
+
+_SHORTAGES: Final = {
+    TaskFault.VOLUME_FULL: (Level.ERROR, "has no {} left"),
+    TaskFault.VOLUME_LOW: (Level.WARNING, "is low on {}"),
+}
+
+
+def check_traffic(
+    reporter: ServiceReporter, problems: Iterable[TrafficProblem]
+) -> Iterator[Finding]:
+    """Report the leader's verdicts on a service's traffic."""
+    for problem in problems:
+        option = (
+            "--status 5xx" if problem.reason == ERROR_RATE else f"--slower-than {problem.slow_ms}ms"
+        )
+        yield reporter.report(
+            problem.level,
+            problem.reason,
+            problem.message,
+            f"skep gateway logs --service {reporter.service.spec.Name} {option} --tail 20",
+            task_id=problem.task_id,
+            started_ns=problem.started_ns,
+        )
+
+
+def group_task_problems(
+    view: View, reports: Mapping[str, HealthReport]
+) -> Mapping[str, TaskProblems]:
+    """Return the problems that nodes report about their own running tasks, by service id."""
+    by_service: dict[str, list[tuple[Task, TaskProblem]]] = {}
+    for node_id, report in reports.items():
+        for problem in report.task_problems:
+            task = view.tasks.get(problem.task_id)
+            if task and task.node_id == node_id and task.status.State is TaskState.RUNNING:
+                by_service.setdefault(task.service_id, []).append((task, problem))
+    return by_service
+
+
+def check_task_problems(reporter: ServiceReporter, problems: TaskProblems) -> Iterator[Finding]:
+    """Report each kind of problem once, for the task that has had it for the longest time."""
+    for fault in TaskFault:
+        matches = [pair for pair in problems if pair[1].fault == fault]
+        if not matches:
+            continue
+        task, problem = min(matches, key=lambda pair: (pair[1].since_ns, pair[0].id))
+        node = reporter.view.nodes.get(task.node_id)
+        place = f"task {task.slot_name} on {node.display_name if node else task.node_id}"
+        if others := len({task.id for task, _ in matches}) - 1:
+            place += f" and {others} more"
+        if fault is TaskFault.OUT_OF_MEMORY:
+            level, age = Level.WARNING, format_span(reporter.now_ns - problem.since_ns)
+            message = f"a process in {place} was killed {age} ago, and the task still runs: "
+            message += describe_error(OUT_OF_MEMORY, task.spec)
+        else:
+            level, state = _SHORTAGES[fault]
+            message = (
+                f"{_describe_mount(task, problem.target)} "
+                f"{state.format('inodes' if problem.is_low_on_inodes else 'space')} "
+                f"(its size is {problem.size_bytes / 2**20:.0f} MiB), in {place}"
+            )
+        yield reporter.report(level, fault, message, task_id=task.id, started_ns=problem.since_ns)
+
+
+def _describe_mount(task: Task, target: str) -> str:
+    mounts = task.spec.ContainerSpec.Mounts if task.spec.ContainerSpec else []
+    mount = next((m for m in mounts if m.Target.rstrip("/") == target.rstrip("/")), None)
+    if mount is not None and mount.Type in ("tmpfs", "bind"):
+        return f"the {mount.Type} mount at {target}"
+    return f"volume {mount.Source} at {target}" if mount and mount.Source else f"volume {target}"

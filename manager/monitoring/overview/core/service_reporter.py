@@ -1,0 +1,44 @@
+"""Build the findings about one service, with the change and the task that explain them."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.monitoring.overview.core.recent_changes import WINDOW_NS, RecentChanges
+from manager.reporting.finding import FindingSubject
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from skep.api.types.overview import Finding, FindingLevel
+
+
+class ServiceReporter(Struct, frozen=True):
+    """A service under inspection at `now_ns`."""
+
+    view: View
+    service: Service
+    changes: RecentChanges
+    now_ns: int
+
+    def report(
+        self,
+        level: FindingLevel,
+        reason: str,
+        message: str,
+        command: str = "",
+        *,
+        task_id: str = "",
+        started_ns: int = 0,
+        window_ns: int = WINDOW_NS,
+    ) -> Finding:
+        """Return a finding. By default, its command reads the log of `task_id`.
+
+        started_ns:  when the problem began; 0 if no earlier change is to be named.
+        window_ns:   how long before that a change may lie.
+        """
+        name = self.service.spec.Name
+        task_id = task_id if task_id in self.view.tasks else ""
+        command = command or f"skep service logs --tail 20 {task_id or name}"
+        finding = FindingSubject("service", name).report(level, reason, message, command)
+        after = self.changes.describe(self.service, started_ns, window_ns) if started_ns else ""
+        return replace(finding, ServiceID=self.service.id, After=after, TaskID=task_id)

@@ -1,0 +1,71 @@
+"""Add the last lines of their tasks to the findings of an overview."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.monitoring.overview.core.excerpts import select_lines
+from manager.reporting.traffic_verdicts import SLOW_RESPONSES
+from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
+from manager.stacks.task_output import read_output
+from manager.state.core.query import View
+from manager.state.objects.owners import get_owner
+from manager.state.objects.task import Task
+from manager.tunnel.tunnels import OpenStream
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.types.overview import Finding, Overview
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
+
+MAX_FINDINGS: Final = 10
+"""Only the most urgent findings get output."""
+TIMEOUT_S: Final = 2.0
+
+_SEARCHED_LINES: Final = 500
+
+
+async def add_output(
+    overview: Overview,
+    view: View,
+    rights: Rights | Unrestricted,
+    open_stream: OpenStream,
+    clock: Clock,
+) -> Overview:
+    """Fill in `Output` for the problems whose service's logs the user may read."""
+    readable = [
+        (index, task)
+        for index, finding in enumerate(overview.Problems)
+        if (task := view.tasks.get(finding.TaskID)) and _may_read_logs(view, rights, task)
+    ][:MAX_FINDINGS]
+    problems = [*overview.Problems]
+
+    async def fill(index: int, task: Task) -> None:
+        output = await read_output(open_stream, clock, view, task, _SEARCHED_LINES, TIMEOUT_S)
+        # Masking needs all of the task's secrets, also those that the user may not list.
+        arguments = view.unfiltered, problems[index], task, output
+        problems[index] = await asyncio.to_thread(_with_output, *arguments)
+
+    await asyncio.gather(*(fill(index, task) for index, task in readable))
+    return replace(overview, Problems=problems)
+
+
+def _may_read_logs(view: View, rights: Rights | Unrestricted, task: Task) -> bool:
+    owner = get_owner(view.services.get(task.service_id))
+    return rights is UNRESTRICTED or rights.allows("logs", "service", owner)
+
+
+def _with_output(view: View, finding: Finding, task: Task, output: TaskOutput) -> Finding:
+    excerpt = select_lines(
+        output.log,
+        output.stderr,
+        has_ended=task.status.State > TaskState.RUNNING,
+        is_slow=finding.Reason == SLOW_RESPONSES,
+    )
+    record = describe_failed_task(view, task, replace(output, log=excerpt))
+    health = [f"health check: {line}" for line in record.HealthOutput.splitlines()[-2:]]
+    note = [f"({record.Note})"] if record.Note else []
+    return replace(finding, Output=[*record.Log.splitlines(), *health, *note])

@@ -1,0 +1,45 @@
+"""A scheduled job's failure stays reported until a run succeeds."""
+
+from manager.state.objects.service import JobRun, Revision, Service
+from skep.api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
+from skep.api.types.tasks import RestartPolicy, TaskSpec, TaskState
+
+SPEC = ServiceSpec(
+    Name="nightly",
+    Labels={"skep.schedule": "@daily"},
+    Mode=ServiceMode(ReplicatedJob=ReplicatedJob(MaxConcurrent=1, TotalCompletions=1)),
+    TaskTemplate=TaskSpec(RestartPolicy=RestartPolicy(Condition="none")),
+)
+
+
+async def start_run(shop, iteration):
+    shop.wait(12 * 3600)
+    service = await shop.put(Service(id="nightly", spec=SPEC, job=JobRun(iteration=iteration)))
+    return await shop.start(service, job_iteration=iteration, desired_state=TaskState.COMPLETE)
+
+
+async def test_failure_is_reported_during_the_next_run_and_ends_with_its_success(shop):
+    await shop.end(await start_run(shop, 1), "exit (2)")
+    (failed,) = shop.list_problems()
+    second = await start_run(shop, 2)
+    (running,) = shop.list_problems()
+    await shop.end(second, state=TaskState.COMPLETE)
+
+    assert failed.Message == "the job failed: exit (2)"
+    assert running.Message == "the job failed 12 h ago, and no run has succeeded since: exit (2)"
+    assert [(f.Reason, f.TaskID) for f in (failed, running)] == [("job-failed", "t1")] * 2
+    assert shop.list_problems() == []
+    await start_run(shop, 3)
+    assert shop.list_problems() == []
+
+
+async def test_any_change_since_the_last_success_is_named(shop):
+    await shop.end(await start_run(shop, 1), state=TaskState.COMPLETE)
+    shop.wait(3600)
+    await shop.put(Revision(id="nightly.2", service_id="nightly", number=2, spec=SPEC))
+    for iteration in (2, 3):
+        await shop.end(await start_run(shop, iteration), "exit (2)")
+
+    (finding,) = shop.list_problems()
+
+    assert finding.After == "the update of service nightly (revision 2), 12 h earlier"

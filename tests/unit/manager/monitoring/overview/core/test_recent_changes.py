@@ -1,0 +1,138 @@
+"""A finding names the change that came just before its problem."""
+
+import pytest
+from msgspec.structs import replace
+
+from manager.access.core.view import ScopedView
+from manager.monitoring.overview.core.recent_changes import RecentChanges
+from manager.state.objects.node import NodeDrain
+from manager.state.objects.secret import Secret, VersionRecord
+from manager.state.objects.service import Revision
+from manager.state.objects.stack import StackRevision
+from manager.state.queries.node_status import mark_down
+from skep.api.types.container_spec import ContainerSpec, SecretReference
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ReplicatedService, ServiceMode
+from skep.api.types.stacks import DeployState
+from skep.api.types.tasks import NODE_RESTARTED, TaskSpec
+from skep.process.times import SECOND_NS
+
+SECRET = Secret(id="s", spec=SecretSpec(Name="password", Data=b"hunter22"), owner="shop")
+WEB = TaskSpec(ContainerSpec=ContainerSpec(Secrets=[SecretReference(SecretID="s")]))
+
+
+@pytest.fixture(autouse=True)
+async def _deploy(shop):
+    await shop.put(SECRET)
+    await shop.add_service("web", WEB)
+    await shop.add_service("db")
+    shop.wait(7200)
+
+
+def describe(shop, after_s=12, view=None):
+    started_ns = shop.cluster.now_ns + after_s * SECOND_NS
+    return RecentChanges(view or shop.view).describe(shop.view.services.require("web"), started_ns)
+
+
+async def update(shop, name):
+    await shop.put(Revision(id=f"{name}.2", service_id=name, number=2))
+
+
+async def rotate(shop):
+    records = [VersionRecord(number=2, created_ns=shop.cluster.now_ns)]
+    await shop.put(replace(SECRET, records=records))
+
+
+async def test_update_counts_only_shortly_before_the_problem(shop):
+    await update(shop, "web")
+
+    assert describe(shop) == "the update of service web (revision 2), 12 s earlier"
+    assert (describe(shop, -10), describe(shop, 1000)) == ("", "")
+
+
+async def test_deploy_names_the_services_that_it_updated(shop):
+    deploy = await shop.put(StackRevision(id="shop.7", stack="shop", number=7))
+    shop.wait(5)
+    await update(shop, "db")
+    await shop.put(replace(deploy, state=DeployState.DEPLOYED))
+    assert describe(shop) == "the deploy of stack shop (revision 7), which updated db, 12 s earlier"
+
+    shop.wait(60)
+    await update(shop, "web")
+
+    assert describe(shop) == "the update of service web (revision 2), 12 s earlier"
+
+
+async def test_rotation_is_named_rather_than_the_update_that_it_causes(shop):
+    await rotate(shop)
+    await update(shop, "web")
+
+    assert describe(shop) == "the rotation of secret password (version 2), 12 s earlier"
+
+
+async def test_secret_that_the_reader_may_not_list_is_not_named(shop):
+    await rotate(shop)
+
+    assert describe(shop, view=ScopedView(shop.view.state, {"shop"}, (), {"secret": ()})) == ""
+
+
+@pytest.mark.parametrize("fields", [{"stack": "blog"}, {"owner": "blog"}])
+async def test_service_of_another_stack_or_owner_is_not_named(shop, fields):
+    await shop.add_service("other", **fields)
+    await update(shop, "other")
+
+    assert describe(shop) == ""
+
+
+async def test_stopped_database_is_named(shop):
+    db = shop.view.services.require("db")
+    stopped = replace(db.spec, Mode=ServiceMode(Replicated=ReplicatedService(0)))
+    await shop.put(replace(db, spec=stopped, previous_spec=db.spec))
+
+    assert describe(shop) == "the scaling of service db to 0 replicas, 12 s earlier"
+
+
+async def test_crash_of_the_database_is_named_but_not_the_services_own(shop):
+    await shop.crash(shop.view.tasks.require("t2"))
+    shop.wait(1)
+    await shop.crash(shop.view.tasks.require("t1"))
+
+    assert describe(shop) == "a crash of service db, 13 s earlier"
+
+
+async def test_loss_of_a_node_is_named_although_it_is_noticed_later(shop):
+    await shop.put(mark_down(shop.view.nodes.require("w1")))
+
+    assert (
+        describe(shop, -12) == "the loss of node host-w1, which ran web.1, at about the same time"
+    )
+
+
+async def test_drain_counts_only_for_a_node_that_ran_a_task(shop):
+    drain = NodeDrain(started_ns=shop.cluster.now_ns)
+    await shop.put(replace(shop.view.nodes.require("m1"), drain=drain))
+    assert describe(shop) == ""
+
+    await shop.put(replace(shop.view.nodes.require("w1"), drain=drain))
+
+    assert describe(shop) == "the drain of node host-w1, which ran web.1, 12 s earlier"
+
+
+async def test_restart_of_a_node_is_named(shop):
+    await shop.crash(shop.view.tasks.require("t2"), f"task: {NODE_RESTARTED}")
+
+    assert describe(shop) == "the restart of node host-w1, which ran db.1, 12 s earlier"
+
+
+async def test_crash_loop_is_dated_by_its_first_crash(shop):
+    await rotate(shop)
+    task = shop.view.tasks.require("t1")
+    for _ in range(9):
+        shop.wait(120)
+        task = await shop.crash(task)
+    shop.wait(1)
+    await shop.end(task, "exit (1)")
+
+    assert {finding.After for finding in shop.list_problems()} == {
+        "the rotation of secret password (version 2), 2 min earlier"
+    }
