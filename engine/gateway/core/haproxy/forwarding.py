@@ -1,16 +1,18 @@
 """Rules for the headers that tell tasks about the client: `Forwarded` and `X-Forwarded-…`.
 
 They run after the headers of untrusted clients are deleted, so any that remain come from a trusted
-proxy. A proxy usually sends only one of the two forms. The rules derive the other from it, so that
-an application gets the same answer from both.
+proxy, and the request counts as *proxied*. A proxy usually sends only one of the two forms. The
+rules derive the other from it, so that an application gets the same answer from both.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-_PROTO: Final = "proto=%[req.hdr(x-forwarded-proto,1),field(1,;)]"
-_HOST: Final = 'host="%[req.hdr(x-forwarded-host,1),json]"'
+IS_PROXIED: Final = "{ var(txn.is_proxied) -m found }"
+
+_PROTO: Final = "req.hdr(x-forwarded-proto,1)"
+_HOST: Final = "req.hdr(x-forwarded-host,1)"
 _CLIENT: Final = "req.hdr_ip(x-forwarded-for,-1)"
 # The `X-Forwarded-…` header, and the parameter of `Forwarded` whose first group has its value.
 _PARAMETERS: Final = (
@@ -20,11 +22,13 @@ _PARAMETERS: Final = (
 )
 
 
-def render_translation_rules() -> str:
-    """Return the rules that add `X-Forwarded-…` for a proxy that sends only `Forwarded`."""
+def render_proxy_detection_rules() -> str:
+    """Return the rules that mark a proxied request, and translate `Forwarded` if it is alone."""
     rules = rf"""
+http-request set-var(txn.is_proxied) bool(true) \
+    if !{{ var(txn.plan) -m beg nobody }} {{ req.hdr_names -m sub forwarded x-real-ip }}
 http-request set-var(txn.forwarded) req.hdr(forwarded,-1) \
-    if {_has("forwarded")} !{_has("x-forwarded-for")} !{_has("x-forwarded-proto")}
+    if {IS_PROXIED} !{_has("x-forwarded-for")} !{_has("x-forwarded-proto")}
 """
     for name, parameter in _PARAMETERS:
         pattern = f"(?i)^(?:.*;)?{parameter}.*"
@@ -35,25 +39,53 @@ http-request set-header x-forwarded-{name} '%[var(txn.forwarded),regsub("{patter
     return rules
 
 
-def render_forwarding_rules(scheme: str) -> str:
-    """Return the rules that add the missing headers, and append the connection's client."""
-    quoted_client = rf'{_CLIENT},regsub("(.*:.*)","\"[\1]\"")'
+def render_direct_client_rules(scheme: str) -> str:
+    """Return the rules that add all headers to a request that is not proxied."""
+    host = "req.fhdr(host)"
+    headers = {
+        "x-forwarded-for": "%[var(sess.client)]",
+        "x-real-ip": "%[var(sess.client)]",
+        "x-forwarded-proto": scheme,
+        "x-forwarded-host": f"%[{host}]",
+        "x-forwarded-port": _format_port(host, 443 if scheme == "https" else 80),
+        "forwarded": f'%[var(sess.forwarded)];proto={scheme};host="%[{host},json]"',
+    }
+    return "\n".join(
+        f"http-request add-header {name} '{value}' unless {IS_PROXIED}"
+        for name, value in headers.items()
+    )
+
+
+def render_proxied_client_rules(scheme: str) -> str:
+    """Return the rules that add the headers which a proxy omitted, and append the proxy itself."""
+    has_client = f"{{ {_CLIENT} -m found }}"
+    quoted_client = rf'%[{_CLIENT},regsub("(.*:.*)","\"[\1]\"")]'
+    parameters = f'proto=%[{_PROTO},field(1,;)];host="%[{_HOST},json]"'
+    defaults = (
+        ("x-forwarded-proto", scheme, ""),
+        ("x-forwarded-host", "%[req.fhdr(host)]", ""),
+        ("x-forwarded-port", _format_port(_HOST, 443), f"{{ {_PROTO} -i https wss }}"),
+        ("x-forwarded-port", _format_port(_HOST, 80), ""),
+        ("forwarded", f"for={quoted_client};{parameters}", has_client),
+        ("x-real-ip", f"%[{_CLIENT}]", has_client),
+        ("x-real-ip", "%[var(sess.client)]", ""),
+    )
+    additions = "\n".join(
+        f"http-request add-header {name} '{value}' if {IS_PROXIED} !{_has(name)} {condition}"
+        for name, value, condition in defaults
+    )
     return rf"""
-http-request add-header x-forwarded-proto {scheme} unless {_has("x-forwarded-proto")}
-http-request add-header x-forwarded-host %[req.fhdr(host)] unless {_has("x-forwarded-host")}
-http-request add-header x-forwarded-port %[req.hdr(x-forwarded-host,1),field(-1,:)] \
-    if {{ req.hdr(x-forwarded-host,1) -m reg ':[0-9]{{1,5}}$' }} !{_has("x-forwarded-port")}
-http-request add-header x-forwarded-port 443 \
-    if {{ req.hdr(x-forwarded-proto,1) -i https wss }} !{_has("x-forwarded-port")}
-http-request add-header x-forwarded-port 80 unless {_has("x-forwarded-port")}
-http-request add-header forwarded 'for=%[{quoted_client}];{_PROTO};{_HOST}' \
-    if {{ {_CLIENT} -m found }} !{_has("forwarded")}
-http-request add-header x-real-ip %[{_CLIENT}] if {{ {_CLIENT} -m found }} !{_has("x-real-ip")}
-http-request add-header x-real-ip %[var(sess.client)] unless {_has("x-real-ip")}
-http-request set-header x-forwarded-for '{_join_lines("x-forwarded-for")}%[var(sess.client)]'
+{additions}
+http-request set-header x-forwarded-for '{_join_lines("x-forwarded-for")}%[var(sess.client)]' \
+    if {IS_PROXIED}
 http-request set-header forwarded \
-    '{_join_lines("forwarded")}%[var(sess.forwarded)];{_PROTO};{_HOST}'
+    '{_join_lines("forwarded")}%[var(sess.forwarded)];{parameters}' if {IS_PROXIED}
 """
+
+
+def _format_port(host: str, default: int) -> str:
+    """Return a log-format string for the port in a host, which may be a bracketed IPv6 address."""
+    return f'%[{host},rtrim(:),concat(:{default}),field(-1,"]"),field(2,:),and(65535)]'
 
 
 def _join_lines(header: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from engine.gateway.core.haproxy.access_log import name_reason
 from engine.gateway.core.haproxy.entries import BALANCERS, DEFAULT_HOST_KEY, HOSTS, ROUTES
 
 FIND_PLAN: Final = f"concat(,txn.path,/),map_beg({HOSTS})"
@@ -30,9 +31,8 @@ acl is_known_host var(txn.plan) -m found
 acl is_known_host str(host/),concat(,txn.host),map({ROUTES}) -m found
 acl is_known_host str(host/),concat(,txn.wildcard),map({ROUTES}) -m found
 acl is_health_path str(health),concat(,txn.path),map({ROUTES}) -m found
-http-request set-var(txn.reason) str(health-check) if !is_known_host is_health_path
 http-request return status 200 content-type text/plain string "ok\n" \
-    hdr cache-control no-store if {{ var(txn.reason) -m found }}
+    hdr cache-control no-store if !is_known_host is_health_path {name_reason("health-check")}
 http-request set-var(txn.plan) \
     str({DEFAULT_HOST_KEY}),map({ROUTES}),set-var(txn.host),{FIND_PLAN} unless is_known_host
 """

@@ -22,14 +22,23 @@ from engine.gateway.core.haproxy.entries import (
     PlanField,
     SplitMode,
 )
-from engine.gateway.core.haproxy.forwarding import render_forwarding_rules, render_translation_rules
+from engine.gateway.core.haproxy.forwarding import (
+    IS_PROXIED,
+    render_direct_client_rules,
+    render_proxied_client_rules,
+    render_proxy_detection_rules,
+)
 from engine.gateway.core.haproxy.listeners import (
     FIND_PLAN,
     render_balancer_rule,
     render_unknown_host_rules,
 )
 from engine.gateway.core.haproxy.paths import render_path_rules
-from engine.gateway.core.haproxy.sticky import render_task_cookie_rules, render_task_side_rule
+from engine.gateway.core.haproxy.sticky import (
+    IS_STICKY,
+    render_task_cookie_rules,
+    render_task_side_rule,
+)
 from engine.gateway.core.haproxy.syntax import render_syntax_rules
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
@@ -129,18 +138,20 @@ acl is_trusted var(txn.plan) -m beg everybody
 acl is_trusted {trust},concat(/,sess.address),map_beg({PROXIES}) -m found
 http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' -m reg \
     if {{ var(txn.plan) -m beg nobody }} || !is_trusted
-{render_translation_rules()}
+{render_proxy_detection_rules()}
 """
 
 
 def _render_backend_rules(scheme: str, reject_action: str, reason: str) -> str:
     """Return the rules that select a backend. `reject_action` runs if there is no plan."""
     return rf"""
-{render_forwarding_rules(scheme)}
+{render_direct_client_rules(scheme)}
 # A connection that a task upgraded to HTTP/2 would be a tunnel past all rules.
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
-{render_task_cookie_rules()}
 {counting.render_request_rules(_has_mode(SplitMode.STEADY))}
+http-request allow if {_has_mode(SplitMode.STEADY)} !{IS_PROXIED} !{IS_STICKY}
+{render_proxied_client_rules(scheme)}
+{render_task_cookie_rules()}
 http-request allow if {_has_mode(SplitMode.STEADY)}
 http-request {reject_action} if !{_is_set("txn.plan")} {name_reason(reason)}
 http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from engine.gateway.core.haproxy.access_log import name_reason
+
 GLOBAL_SETTINGS: Final = """\
 # nginx speaks HTTP/1.0 to its upstream by default, also for a DELETE with a body.
 h1-accept-payload-with-any-method"""
@@ -21,27 +23,23 @@ option accept-invalid-http-request
 .endif"""
 
 _VALID_HEADERS: Final = r"\A(?:[-!\x23-\x27*+.0-9^-z|~]++: [^\x00\r\n]*+\r\n|(?!))*+\r\n\z"
-# Also matches the bare authority of a CONNECT request. The group is the host with its port.
-_ABSOLUTE_URL: Final = (
-    r"^(?:[A-Za-z][A-Za-z0-9+.-]*+://(?:[!$-.0-;=A-Z_a-z~]*+@)?|(?!.*/))"
-    r"([A-Za-z0-9._~%:\x5b\x5d-]++)(?:[/?].*)?$"
-)
+_SCHEME_AND_USER: Final = r"[A-Za-z][A-Za-z0-9+.-]*+://(?:[!$-.0-;=A-Z_a-z~]*+@)?"
+_HOST: Final = r"[A-Za-z0-9._~%:\x5b\x5d-]++"
+# A path, `*`, an absolute URL, or the bare host of a CONNECT request.
+_VALID_URL: Final = rf"^(?:/[^#]*+|\*|{_SCHEME_AND_USER}{_HOST}(?:[/?][^#]*+)?|{_HOST})$"
 
 
 def render_syntax_rules() -> str:
     """Return the rules that must precede all other request rules of a frontend."""
+    reason = name_reason("malformed-request")
     return rf"""
-acl is_http1 fc_http_major 1
-acl has_relative_url url -m beg /
-acl has_relative_url url -m str *
-http-request set-var(txn.reason) str(malformed-request) \
-    if {{ url -m sub '#' }} \
-    || is_http1 !{{ req.hdrs -m reg '{_VALID_HEADERS}' }} \
-    || is_http1 !{{ req.ver -m str 1.1 1.0 }} !{{ req.ver -m reg '^[0-9]\.[0-9]$' }} \
-    || is_http1 !has_relative_url !{{ url -m reg '{_ABSOLUTE_URL}' }}
 # The end of such a request is uncertain, so nothing more is read from its connection.
 http-request deny status 400 content-type text/plain string "malformed request\n" \
-    hdr connection close if {{ var(txn.reason) -m found }}
+    hdr connection close \
+    if !{{ req.hdrs -m reg '{_VALID_HEADERS}' }} {reason} \
+    || !{{ url -m reg '{_VALID_URL}' }} {reason} \
+    || !{{ req.ver -m reg '^[0-9]\.[0-9]$' }} {reason}
 # RFC 9112, 3.2.2: the host in an absolute URL replaces the header.
-http-request set-header host '%[url,regsub("{_ABSOLUTE_URL}","\1")]' if is_http1 !has_relative_url
+http-request set-header host '%[url,regsub("^(?:{_SCHEME_AND_USER})?({_HOST}).*","\1")]' \
+    if !{{ url -m beg / * }} {{ fc_http_major 1 }}
 """

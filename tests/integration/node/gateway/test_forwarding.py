@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from skep.api.types.gateway import HostRule
+from skep.api.types.gateway import HostRule, ListenerSettings
 from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request
 from tests.integration.node.gateway.tls import new_certificate
 
@@ -56,7 +56,8 @@ async def test_client_cannot_speak_through_a_proxy_that_sets_the_other_form(
 
 
 async def test_forwarded_port_is_that_of_the_host_header(harness: GatewayHarness) -> None:
-    await harness.serve("a", hosts=SHOP)
+    await harness.serve("a", hosts=SHOP, listener=ListenerSettings(default_host="shop.test"))
+    ports = {"shop.test:8080": "8080", "shop.test:": "80", "[::1]:81": "81", "[::1]": "80"}
 
-    assert (await forwarded("shop.test:8080"))["x-forwarded-port"] == "8080"
+    assert {host: (await forwarded(host))["x-forwarded-port"] for host in ports} == ports
     assert (await forwarded("shop.test", "Forwarded: proto=https"))["x-forwarded-port"] == "80"
