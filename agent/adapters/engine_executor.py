@@ -178,6 +178,7 @@ class EngineExecutor:
                 secret_env=secret_env,
                 secret_env_files=secret_env_files,
                 is_task=True,
+                task_stack=container.stack,
                 owner=container.owner,
                 admission=create_admission(self._env, container.owner, container.confinement),
             )

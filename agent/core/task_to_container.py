@@ -50,6 +50,7 @@ class TaskContainer(Struct, frozen=True):
     """A container's name, its create request, and the stack that owns it.
 
     prefers_init: whether to add an init process if one is available; false if the spec sets `Init`.
+    stack: the stack in the service's labels. A service outside any stack may still have an owner.
     """
 
     name: str
@@ -58,6 +59,7 @@ class TaskContainer(Struct, frozen=True):
     confinement: Confinement = Confinement.NONE
     ports: tuple[PortConfig, ...] = ()
     prefers_init: bool = False
+    stack: str = ""
 
 
 def build_task_container(
@@ -95,8 +97,11 @@ def build_task_container(
         HostConfig=host_config,
         NetworkingConfig=_build_networking_config(task, networks),
     )
-    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # old managers omit Owner
-    container = TaskContainer(task_name(task), request, owner, task.Confinement, tuple(task.Ports))
+    stack = task.ServiceLabels.get(NAMESPACE_LABEL, "")
+    owner = task.Owner or stack  # old managers omit Owner
+    container = TaskContainer(
+        task_name(task), request, owner, task.Confinement, tuple(task.Ports), stack=stack
+    )
     console_size = task.ServiceLabels.get(ONE_OFF_LABEL)
     return container if console_size is None else _as_one_off(container, host_config, console_size)
 

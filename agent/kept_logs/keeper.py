@@ -49,6 +49,7 @@ def describe_log(record: ContainerRecord) -> TaskLog | None:
         return None
     if not (record.log_path and is_readable(record.host_config.LogConfig)):
         return None
+    stack = record.task_stack or labels.get(NAMESPACE_LABEL)  # up to 0.3.0, only the label tells
     return TaskLog(
         container_id=record.id,
         task_id=name[3],
@@ -56,7 +57,7 @@ def describe_log(record: ContainerRecord) -> TaskLog | None:
         node_id=node_id,
         service_id=service_id,
         service_name=name[1],
-        stack=record.stack if labels.get(NAMESPACE_LABEL) == record.stack else "",
+        stack=record.stack if stack == record.stack else "",
         owner=record.stack,
         scope=record.task_scope,
         exit_code=state.exit_code,

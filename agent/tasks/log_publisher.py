@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 # The maximum number of chunks queued per subscriber; a slow subscriber applies backpressure.
 _QUEUE_SIZE = 4
 # The leader stops waiting for a silent node, but a search may find nothing for a long time.
-_KEEPALIVE_S = 3.0
+_KEEPALIVE_S, _MAX_KEEPALIVES = 3.0, 100
 
 
 class LogPublisher:
@@ -83,7 +83,7 @@ class LogPublisher:
         reader = asyncio.create_task(self._read_all(subscription, queue))
         try:
             await dispatcher.publish_logs(
-                session_id, subscription.subscription_id, _iter_queue(queue)
+                session_id, subscription.subscription_id, _iter_queue(queue, subscription.options)
             )
         except NotFound:
             log.debug("logs.nobody_reads", reading_id=subscription.subscription_id)
@@ -188,20 +188,20 @@ async def _enqueue_live_output(
 
 
 async def _iter_queue(
-    queue: asyncio.Queue[PublishLogsMessage | None],
+    queue: asyncio.Queue[PublishLogsMessage | None], options: LogOptions
 ) -> AsyncIterator[PublishLogsMessage]:
-    """Yield the queued messages, and during the backlog an empty one after each silence."""
-    timeout_s: float | None = _KEEPALIVE_S
+    """Yield the queued messages, and empty ones while a search of the backlog finds nothing."""
+    keepalives_left = _MAX_KEEPALIVES if options.search or options.until_ns else 0
     while True:
         try:
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout(_KEEPALIVE_S if keepalives_left else None):
                 message = await queue.get()
         except TimeoutError:
-            message = PublishLogsMessage()
+            message, keepalives_left = PublishLogsMessage(), keepalives_left - 1
         if message is None:
             return
         if message.watermark_ns == LIVE_WATERMARK_NS:
-            timeout_s = None
+            keepalives_left = 0
         yield message
 
 

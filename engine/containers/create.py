@@ -61,6 +61,7 @@ async def create(
     secret_env: Mapping[str, str] | None = None,
     secret_env_files: Mapping[str, str] | None = None,
     is_task: bool = False,
+    task_stack: str = "",
     shallow_read_only: bool = False,
     owner: str | None = None,
     admission: Admission | Unrestricted,
@@ -73,6 +74,7 @@ async def create(
     If `platform` is not set, an image that does not match the host's platform causes a warning.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
+    `task_stack` is the stack in that service's labels.
     `owner` is the stack that owns the container and its new volumes. It defaults to the stack
     named in the request's labels.
 
@@ -104,9 +106,10 @@ async def create(
         record = replace(
             record, owner=find_labelled_stack(request.Labels) if owner is None else owner
         )
-        scopes = env.scopes.get_index() if is_task else None
-        if scopes is not None and record.stack in scopes.by_stack:
-            record = replace(record, task_scope=scopes.by_stack[record.stack].Name)
+        if is_task:
+            scopes = env.scopes.get_index()
+            scope = None if scopes is None else scopes.by_stack.get(record.stack)
+            record = replace(record, task_stack=task_stack, task_scope=scope.Name if scope else "")
         if admission is not UNRESTRICTED:
             record = admission.adjust(replace(record, is_restricted=True))
             admission.check(record)

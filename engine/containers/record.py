@@ -27,7 +27,8 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     checked at each start (see `confinement`). If confinement changed the `NetworkMode`,
     `requested_network_mode` holds the original value, which is reported to clients. `is_restricted`
     marks the image as untrusted, because a user restricted by the access policy may have chosen it.
-    `task_scope` is the scope that a task's stack was in when the container was created.
+    `task_stack` is the stack in the labels of a task's service. `task_scope` is the scope that the
+    task's owner was in when the container was created.
     """
 
     id: str
@@ -63,6 +64,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     apparmor_profile: str = ""  # the profile used for the last start
     process_label: str = ""  # the SELinux process label
     mount_label: str = ""
+    task_stack: str = ""
     task_scope: str = ""
 
     @property

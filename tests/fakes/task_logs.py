@@ -19,13 +19,16 @@ class FakeTaskLogs:
     chunks: dict[str, list[bytes | ContainerLogChunk]] = field(default_factory=dict)
     reads: list[tuple[str, LogOptions, str]] = field(default_factory=list)
     kept_chunks: list[ContainerLogChunk] = field(default_factory=list)
+    search_done: asyncio.Event | None = None
     kept_reads: list[tuple[KeptLogSelector, LogOptions, set[str]]] = field(default_factory=list)
 
     async def read_kept(
         self, selector: KeptLogSelector, options: LogOptions, skipped_task_ids: Collection[str]
     ) -> AsyncGenerator[ContainerLogChunk, None]:
-        """Yield `kept_chunks`."""
+        """Yield `kept_chunks`, after any `search_done`."""
         self.kept_reads.append((selector, options, set(skipped_task_ids)))
+        if self.search_done is not None:
+            await self.search_done.wait()
         for chunk in self.kept_chunks:
             yield chunk
 

@@ -14,7 +14,7 @@ FORMAT_VERSION: Final = 1
 class TaskLog(Struct, frozen=True, kw_only=True, gc=False):
     """Names and authorizes a log once its task and service are gone. Stored beside the log.
 
-    stack:        the stack in the container's label, if the same stack owns the service.
+    stack:        the stack in the service's labels, if the same stack owns the service.
     owner:        the stack that owns the service.
     scope:        the scope of the owner when the container was created; "" if it had none.
     finished_ns:  0 while the task runs.

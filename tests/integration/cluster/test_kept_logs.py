@@ -47,7 +47,7 @@ def run_service(manager, name, script, *flags, client=None):
     label = f"com.docker.stack.namespace={name.partition('_')[0]}"
     (client or manager).docker(
         *("service", "create", "-d", "--no-resolve-image", f"--name={name}", *flags),
-        *(f"--label={label}", f"--container-label={label}", "--stop-grace-period=0s"),
+        *(f"--label={label}", "--stop-grace-period=0s"),
         *("busybox", "sh", "-c", f"{script}; echo ready; exec sleep 1000"),
     )
     [task] = wait_for_tasks(manager, name, 1)

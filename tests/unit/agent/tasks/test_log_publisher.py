@@ -13,6 +13,7 @@ from agent.ports.executor import ContainerLogChunk
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
 from skep.api.types.assignments import AssignedTask
+from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.notifier import Notifier
@@ -171,3 +172,34 @@ async def test_log_that_is_furthest_behind_is_read_next() -> None:
 
         sent = [(m.data, m.watermark_ns) for m in await harness.sent("r1", 6) if m is not None]
         assert sent == [(b"10", 0), (b"30", 10), (b"20", 20), (b"50", 30), (b"40", 40)]
+
+
+async def test_kept_logs_cover_the_tasks_whose_containers_are_gone() -> None:
+    async with running_publisher() as harness:
+        harness.logs.chunks["c1"] = [b"one"]
+        harness.logs.kept_chunks = [ContainerLogChunk(b"old")]
+        harness.add("t1", "c1", TaskState.RUNNING)
+        harness.add("t2", None, TaskState.FAILED)
+        kept = KeptLogSelector(stack="shop")
+
+        harness.manager.subscriptions.put_nowait(
+            LogSubscriptionMessage("r1", LogOptions(), ("t1", "t2", "kept:n"), kept=kept)
+        )
+
+        sent = await harness.sent("r1", 3)
+        assert sent == [of_task(b"one"), PublishLogsMessage(b"old", task_id="kept:n"), None]
+        assert harness.logs.kept_reads == [(kept, LogOptions(), {"t1"})]
+
+
+async def test_long_search_keeps_its_stream_alive(monkeypatch) -> None:
+    monkeypatch.setattr("agent.tasks.log_publisher._KEEPALIVE_S", 0.001)
+    async with running_publisher() as harness:
+        harness.logs.search_done = asyncio.Event()
+
+        harness.manager.subscriptions.put_nowait(
+            LogSubscriptionMessage(
+                "r1", LogOptions(search="x"), ("kept:n",), kept=KeptLogSelector()
+            )
+        )
+
+        assert (await harness.sent("r1", 2))[:2] == [PublishLogsMessage()] * 2
