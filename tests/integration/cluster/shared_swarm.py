@@ -71,6 +71,7 @@ class SharedSwarm:
             shutil.rmtree(host.root / "cli", ignore_errors=True)
             host.remove_containers()
         remove_services(self._hosts)
+        manager.skep("kept-logs", "rm", "--all")
         for claim in manager.get("/cluster/claims"):  # a slot's may take others along
             manager.skep("claim", "release", claim["Name"], check=False)
         for kind in ("secret", "config"):

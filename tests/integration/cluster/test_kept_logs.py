@@ -51,7 +51,9 @@ def run_service(manager, name, script, *flags, client=None):
         *("busybox", "sh", "-c", f"{script}; echo ready; exec sleep 1000"),
     )
     [task] = wait_for_tasks(manager, name, 1)
-    wait_until(lambda: "ready" in manager.docker("service", "logs", name).stdout, "its output")
+    wait_until(
+        lambda: "ready" in manager.docker("service", "logs", "--raw", name).stdout, "its output"
+    )
     return task["ID"]
 
 
@@ -112,7 +114,9 @@ def test_rotated_logs_of_other_nodes_merge_with_running_tasks(swarm, follower):
     assert read_texts(follower, *logs, f"--task={old_id}") == numbers
     assert read_texts(follower, *logs, f"--until={lines[-5]['Time'][:26]}Z") == numbers
     assert read_texts(follower, *logs, "--no-kept") == new
-    assert len(follower.docker("service", "logs", "blog_web").stdout.splitlines()) == len(new)
+    assert len(follower.docker("service", "logs", "--raw", "blog_web").stdout.splitlines()) == len(
+        new
+    )
     assert swarm[2].get(f"/skep/kept-logs/last-lines?task={old_id}&count=2") == {
         "Lines": ["2000", "ready"]
     }
