@@ -313,13 +313,21 @@ class ClusterMachine(RuleBasedStateMachine):
         crashing=st.sampled_from(["", "", "web", "api", "queue"]),
         pause_s=pauses,
         has_data=st.booleans(),
+        is_watched=st.booleans(),
     )
     def deploy_stack(
-        self, kind: str, second: str, crashing: str, pause_s: float, has_data: bool = False
+        self,
+        kind: str,
+        second: str,
+        crashing: str,
+        pause_s: float,
+        has_data: bool = False,
+        is_watched: bool = False,
     ) -> None:
         self.create_missing_references()
+        number = next(self.numbers)
         release = stacks.build_release(
-            self.cluster, kind, second, next(self.numbers), crashing, has_data=has_data
+            self.cluster, kind, second, number, crashing, has_data=has_data, is_watched=is_watched
         )
         self._start_stack_change(self.stack.deploy(release), pause_s)
 
@@ -577,7 +585,8 @@ class ClusterMachine(RuleBasedStateMachine):
             cluster.wait(4)
             self.check_all()
             self._continue_paused(finishes_rollouts)
-            quiet_s = quiet_s + 4 if cluster.view.version == version and not self.is_busy() else 0
+            is_busy = self.is_busy() or self.stack.is_waiting
+            quiet_s = quiet_s + 4 if cluster.view.version == version and not is_busy else 0
         self.check_at_rest()
         assert [service.spec.Name for service in cluster.view.services if service.is_removed] == []
         gateway.check_hosts_served(cluster)

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from manager.rollouts.core.release import find_blocker
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack
@@ -13,7 +14,9 @@ from manager.stacks.rollback import roll_back_stack
 from manager.state.core.secret_references import clear_version_ids
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
+from manager.state.queries.rollouts import active_rollout
 from skep.api.access.principal import SYSTEM
+from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.containers import Mount, VolumeOptions
@@ -45,11 +48,19 @@ Release = dict[str, tuple[str, int | None]]
 
 
 def build_release(
-    cluster: Cluster, kind: str, second: str, number: int, crashing: str, *, has_data: bool = False
+    cluster: Cluster,
+    kind: str,
+    second: str,
+    number: int,
+    crashing: str,
+    *,
+    has_data: bool = False,
+    is_watched: bool = False,
 ) -> StackSpec:
     """Return a stack with new images and a new key. The tasks of `crashing` will fail.
 
     has_data: both services share a volume, and there is a database with a volume of its image.
+    is_watched: the release is judged as a whole, and has a watch period.
     """
     cluster.crashing_images.add(f"{crashing}:{number}")
     secrets = [SecretReference(SecretName=n, File=FileTarget(Name=n)) for n in (_KEY, "password")]
@@ -59,6 +70,8 @@ def build_release(
         if has_data and name != IMAGE_WITH_VOLUME:
             spec = with_container(spec, Mounts=[*spec.TaskTemplate.ContainerSpec.Mounts, _UPLOADS])
         template = replace(spec.TaskTemplate, Networks=[NetworkAttachmentConfig(Target="front")])
+        if is_watched:
+            spec = replace(spec, Labels=spec.Labels | {AUTO_ROLLBACK.name: "1m"})
         mode = "global" if spec.Mode.Global else "replicated"  # a service keeps its mode
         return replace(spec, Name=f"{_STACK}_{name}_{mode}", TaskTemplate=template)
 
@@ -102,8 +115,17 @@ class StackModel:
 
     @property
     def is_deploying(self) -> bool:
+        """Whether a deploy is in progress, or may still be rolled back in its watch period."""
         latest = self._latest
-        return latest is not None and not latest.state.is_final
+        return latest is not None and (latest.is_watched or not latest.state.is_final)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether only time must pass: for a watch period, or for a rollout that is held back."""
+        latest, view, now_ns = self._latest, self._cluster.view, self._cluster.clock.now_ns()
+        rollouts = filter(None, (active_rollout(view, service.id) for service in self.services))
+        is_held = any(find_blocker(view, rollout, now_ns) for rollout in rollouts)
+        return is_held or (latest is not None and latest.is_watched)
 
     @property
     def key(self) -> int:
@@ -181,6 +203,8 @@ class StackModel:
         is_deployed = latest.state is DeployState.DEPLOYED
         release = self._read_release()
         before = expected.before | {n: release[n] for n in expected.updating if n in release}
+        if latest.watch is not None and not is_deployed:  # that rollback keeps the deployed key
+            before = {name: (image, key and self.key) for name, (image, key) in before.items()}
         assert release == (expected.after if is_deployed else before)
 
     def check_keeps_rotations(self) -> None:

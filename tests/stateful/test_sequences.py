@@ -32,6 +32,25 @@ def test_new_leader_aborts_a_version_that_fails_every_request() -> None:
         state.teardown()
 
 
+def test_watched_release_with_data_goes_back_whole_and_keeps_a_rotation() -> None:
+    state = ClusterMachine()
+    try:
+        state.deploy_stack("plain", "api", crashing="", pause_s=20, has_data=True)
+        state.deploy_stack("plain", "queue", "", pause_s=30, has_data=True, is_watched=True)
+        state.rotate_stack_key(pause_s=20)
+        assert max(state.cluster.view.stack_revisions, key=lambda r: r.number).is_watched
+        for _ in range(2):
+            for node_id in state.cluster.agents:
+                state.kill_tasks(node_id, pause_s=0)
+            state.cluster.wait(8)
+        state.converge(finishes_rollouts=False)
+
+        states = [revision.state for revision in state.cluster.view.stack_revisions]
+        assert states == ["deployed", "rolled_back"]
+    finally:
+        state.teardown()
+
+
 def test_stack_whose_canary_is_aborted_under_a_new_leader_ends_whole() -> None:
     state = ClusterMachine()
     try:

@@ -10,6 +10,8 @@ from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import running_tasks
+from tests.integration.cluster.steady_client import steady_load
+from tests.integration.cluster.test_overlay import host_netns
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -112,4 +114,16 @@ def test_worker_that_leaks_after_the_promotion_rolls_the_stack_back(manager: Hos
     assert "after its deploy: service shop_worker: a task failed" in output
     assert ("out of memory" in output, "    | loading all orders\n" in output) == (True, True)
     assert "out of memory" in list_problems(manager)["deploy-rolled-back"]
+    wait_for_version(manager, "1")
+
+
+def test_errors_after_a_deploy_without_a_canary_roll_the_stack_back(manager: Host) -> None:
+    with steady_load(host_netns(manager), manager.address, 8080, rate=20):
+        shell.run(manager, f"VERSION=3 {DEPLOY} --skip-canary shop")
+        shell.run(manager, "skep exec shop_web touch /broken")
+
+        output = shell.run(manager, "skep stack status --until-stable shop", exit_code=1)
+
+    assert "after its deploy: service shop_web: " in output
+    assert "    | no such column\n" in output
     wait_for_version(manager, "1")
