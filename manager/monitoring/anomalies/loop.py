@@ -174,10 +174,12 @@ def _describe(
     else:
         reason, level, slow_ms = SLOW_RESPONSES, Level.WARNING, judge.baseline.slow_ms
         message = describe_latency(suspicion.burst, judge.baseline, *details)
+    duration_s = suspicion.burst.last_s - suspicion.started_s
     return TrafficProblem(
         reason=reason,
         level=level,
         started_ns=suspicion.started_ns,
+        last_ns=suspicion.started_ns + int(duration_s * SECOND_NS),
         message=message,
         task_id=suspicion.attribution.task_id,
         slow_ms=slow_ms,

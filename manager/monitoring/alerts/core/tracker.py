@@ -35,7 +35,12 @@ _FAMILIES: Final = {
     "volume": ("backup-failed", "backup-late", "backup-empty"),
 }
 # These stay for a day, and a second failure must not hide behind the first.
-_PAST_EVENT_REASONS: Final = ("deploy-rolled-back", "rollout-aborted", "update-rolled-back")
+_PAST_EVENT_REASONS: Final = (
+    "deploy-rolled-back",
+    "release-failed",
+    "rollout-aborted",
+    "update-rolled-back",
+)
 
 
 def compute_key(finding: Finding) -> str:

@@ -83,6 +83,15 @@ async def test_errors_are_attributed_to_a_task_or_node(leader, errors, place):
     assert (problem.task_id, problem.started_ns) == ("t1", NOW_NS + 62 * SECOND_NS)
 
 
+async def test_problem_that_outlasts_its_errors_has_the_time_of_the_last(leader):
+    await leader.serve(60)
+    await leader.serve(20, t1=count(25, 25))
+
+    (problem,) = await leader.serve(20)
+
+    assert problem.last_ns == NOW_NS + 80 * SECOND_NS
+
+
 async def test_slow_responses_name_the_limit_and_the_past(leader):
     await leader.serve(60)
 
