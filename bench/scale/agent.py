@@ -22,6 +22,7 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.core.manager_link import ManagerPeers
 from agent.ports.dispatcher import DispatcherClient, SessionClosed, SessionMessage, SessionRequest
 from agent.swarm.session import ManagerSession, SessionEnv
+from bench.scale.traffic import SimulatedGateway
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1.overlay_pb2 import OverlayRequest
@@ -102,6 +103,7 @@ class SimulatedAgent:
         self._has_unreported = asyncio.Event()
         self._usage = wire.UsageReport(node=_SAMPLE)
         self._sampled_s = self._usage_period_s = 0.0
+        self.gateway: SimulatedGateway | None = None
 
     async def run(self) -> None:
         """Keep a session until cancelled."""
@@ -176,9 +178,13 @@ class SimulatedAgent:
         else:
             self._sampled_s = time.monotonic()
         request = wire.HeartbeatRequest(session_id=session_id, usage=usage)
+        if self.gateway is not None:
+            request.traffic.extend(self.gateway.take_report())
         with translate_rpc_errors():
             response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
         self._usage_period_s = response.usage_period_ms / 1000
+        if self.gateway is not None:
+            self.gateway.task_period_s = response.task_traffic_period_ms / 1000
         return response.period_ms / 1000
 
     async def _watch_assignments(self, session_id: str) -> None:

@@ -52,6 +52,12 @@ class Fleet:
         """Wait until every agent has a session. Errors: TimeoutError."""
         self.wait_until(lambda counts: counts.sessions == self.size, timeout_s)
 
+    def start_traffic(self, tasks: list[tuple[str, str]], busy_services: int) -> None:
+        """Let each agent report requests to some of these (service id, task id) pairs."""
+        assert self.process.stdin is not None, "it is a pipe"
+        self.process.stdin.write(msgspec.json.encode([tasks, busy_services]) + b"\n")
+        self.process.stdin.flush()
+
     def _read_counts(self) -> None:
         assert self.process.stdout is not None, "it is a pipe"
         for line in self.process.stdout:

@@ -1,7 +1,8 @@
 """`python -m bench.scale.fleet_process ADDRESS TOKEN COUNT [--grpcio]`: run simulated agents.
 
 It prints the agents' counts as a line of JSON after each change, until its standard input closes.
-SIGUSR1 switches the samples in heartbeats off, and SIGUSR2 on again.
+SIGUSR1 switches the samples in heartbeats off, and SIGUSR2 on again. A line of input, from
+`Fleet.start_traffic`, makes the agents report requests.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
+import random
 import resource
 import signal
 import sys
@@ -18,7 +20,9 @@ import structlog
 import uvloop
 
 from bench.scale.agent import Counts, Shared, SimulatedAgent
+from bench.scale.traffic import COUNT, SimulatedGateway
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
+from skep.api.types.traffic import TaskTraffic
 from skep.pki.certificates import new_csr
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
@@ -59,19 +63,28 @@ async def print_counts(counts: Counts) -> None:
         await asyncio.sleep(_PRINT_INTERVAL_S)
 
 
+def start_traffic(agents: list[SimulatedAgent], line: bytes) -> None:
+    """Give each agent a gateway with a random choice of services."""
+    tasks, busy_services = msgspec.json.decode(line, type=tuple[list[tuple[str, str]], int])
+    rows: dict[str, list[TaskTraffic]] = {}
+    for service_id, task_id in tasks:
+        rows.setdefault(service_id, []).append(TaskTraffic(service_id, task_id, COUNT))
+    for agent in agents:
+        agent.gateway = SimulatedGateway(dict(random.sample([*rows.items()], busy_services)))
+
+
 async def main(address: str, token: str, count: int) -> None:
     """Join all agents, and then start them at the same moment."""
     shared = Shared(Counts(), uses_grpcio="--grpcio" in sys.argv)
     loop = asyncio.get_running_loop()
     for signum, sends_samples in ((signal.SIGUSR1, False), (signal.SIGUSR2, True)):
         loop.add_signal_handler(signum, setattr, shared, "sends_samples", sends_samples)
-    input_closed = asyncio.Event()
-    loop.add_reader(sys.stdin, input_closed.set)
     agents = await join_nodes(address, token, count, shared)
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(agent.run()) for agent in agents]
         tasks.append(group.create_task(print_counts(shared.counts)))
-        await input_closed.wait()
+        while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+            start_traffic(agents, line)
         for task in tasks:
             task.cancel()
 

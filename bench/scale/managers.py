@@ -42,14 +42,14 @@ def find_leader(managers: Sequence[ManagerProcess]) -> ManagerProcess:
     return next(manager for manager in managers if manager.address == address)
 
 
-def build_spec(name: str, replicas: int) -> dict[str, object]:
+def build_spec(name: str, replicas: int, network: str = "none") -> dict[str, object]:
     """Return a typical service spec."""
     return {
         "Name": name,
         "Labels": {"tier": "front"},
         "TaskTemplate": {
             "ContainerSpec": {"Image": "nginx:1.27", "Env": ["A=1", "B=2"]},
-            "Networks": [{"Target": "none"}],
+            "Networks": [{"Target": network}],
             "RestartPolicy": {"Condition": "any"},
         },
         "Mode": {"Replicated": {"Replicas": replicas}},

@@ -52,7 +52,7 @@ class StepCloser:
             if (counters := open_steps.get_counters(number, service_id))
         }
         open_steps.close_through(number)
-        if max(map(len, (nodes, services, traffic))) > MAX_ROWS and not self._has_warned:
+        if max(len(nodes), len(services), len(traffic)) > MAX_ROWS and not self._has_warned:
             self._has_warned = True
             log.warning("history.too_many_objects", limit=MAX_ROWS)
         start_s, now_ns = number * FINE_STEP_S, self._clock.now_ns()
