@@ -137,7 +137,7 @@ def main() -> int:
         report.add_info("growth of memory", (read_memory_bytes(pid) - memory_bytes) / 1e6, "MB")
         services = manager.get(_SERVICES_PATH)["Items"]
         rate = sum(service["Traffic"]["RequestsPerSecond"] for service in services)
-        report.add("requests that the leader counts", rate, "/s", 1)
+        report.add("requests that the leader counts", rate, "/s", 1, least=True)
         for name, path in _QUERIES.items():
             measure_query(report, manager, name, path)
     return int(report.missed > 0)

@@ -16,6 +16,9 @@ from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
+_TICK_S = 5.0
+_MAX_STALL_S = 10.0
+
 
 class StepCloser:
     """Moves the samples of one leadership term into the history."""
@@ -28,7 +31,13 @@ class StepCloser:
     async def run(self) -> None:
         """Close steps until cancelled."""
         while True:
-            await self._clock.sleep(min(self._get_due_s() - self._clock.now_s(), FINE_STEP_S))
+            slept_s = self._clock.now_s()
+            await self._clock.sleep(min(self._get_due_s() - slept_s, _TICK_S))
+            if (now_s := self._clock.now_s()) - slept_s > _TICK_S + _MAX_STALL_S:
+                # Another manager may have led meanwhile, and empty steps would displace its steps.
+                log.warning("history.steps_skipped", stall_s=round(now_s - slept_s))
+                current_step = int((now_s + self._stats.epoch_s) // FINE_STEP_S)
+                self._stats.traffic.open_steps.close_through(current_step)
             await self.close_due_steps()
 
     async def close_due_steps(self) -> None:

@@ -46,16 +46,15 @@ class HistoryLoop:
         # The seconds that each file covers; 0 for a file that is to be removed or replaced.
         self._saved: dict[StepKey, int] = {}
         self._leader_message: HistoryMessage | None = None
+        self._is_catching_up = True
         self._is_failing = False
 
     async def run(self) -> None:
         """Keep the history until cancelled."""
         await self._guard(self.load)
-        is_catching_up = True
         while True:
-            await self._clock.sleep(_CATCH_UP_INTERVAL_S if is_catching_up else _INTERVAL_S)
-            is_catching_up = await self.exchange_steps()
-            await self._guard(self.fold_and_save)
+            await self._clock.sleep(_CATCH_UP_INTERVAL_S if self._is_catching_up else _INTERVAL_S)
+            await self._guard(self._run_round)
 
     async def load(self) -> None:
         """Read the files. Errors: OSError if they cannot be listed."""
@@ -102,6 +101,10 @@ class HistoryLoop:
             await finish_in_thread(self._files.write, step)
             self._saved[step.key] = step.covered_s
 
+    async def _run_round(self) -> None:
+        self._is_catching_up = await self.exchange_steps()
+        await self.fold_and_save()
+
     async def _guard(self, work: Callable[[], Awaitable[None]]) -> None:
         """Do the work, and log the first of a series of failures."""
         try:
@@ -109,7 +112,7 @@ class HistoryLoop:
         except Exception as error:
             if not self._is_failing:
                 is_bug = not isinstance(error, OSError)
-                log.warning("history.files_failed", error=str(error), exc_info=is_bug)
+                log.warning("history.not_kept", error=str(error), exc_info=is_bug)
             self._is_failing = True
         else:
             self._is_failing = False

@@ -72,7 +72,7 @@ def _describe_list(page: Any, filters: str) -> dict[str, Any]:
         "filters": (str, f"JSON, as in Docker's lists: {filters}."),
         "sort": (SortKey, "By name (the default), or the highest value first."),
         "offset": (int, "How many objects to skip."),
-        "limit": (int, "The page size. The default and maximum is 1000, or 250 with history."),
+        "limit": (int, "At most, and by default, 1000; 250 with history; 100 beyond an hour."),
         "history": (int, "Add the history of this many seconds, at most 86400."),
     }
     return describe(page, query=query)

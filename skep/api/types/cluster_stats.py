@@ -14,6 +14,8 @@ MAX_HISTORY_S: Final = 24 * 3600
 MAX_TASK_HISTORY_S: Final = 3600
 MAX_PAGE_SIZE: Final = 1000
 MAX_HISTORY_PAGE_SIZE: Final = 250
+MAX_DAY_PAGE_SIZE: Final = 100
+"""For a history of more than an hour. A follower passes on a response of at most 4 MiB."""
 
 
 class ResourceUsage(Struct, frozen=True, kw_only=True, gc=False):

@@ -12,6 +12,7 @@ from skep.api.compatibility import TOP_TRAFFIC
 from skep.api.errors import InvalidArgument, SkepError, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.cluster_stats import (
+    MAX_DAY_PAGE_SIZE,
     MAX_HISTORY_PAGE_SIZE,
     MAX_HISTORY_S,
     MAX_PAGE_SIZE,
@@ -72,7 +73,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_parse_count,
         default=0,
         metavar="N",
-        help=f"show at most N rows (default: {MAX_PAGE_SIZE}; --since: {MAX_HISTORY_PAGE_SIZE})",
+        help=f"show at most N rows (default: {MAX_PAGE_SIZE}; --since: {MAX_HISTORY_PAGE_SIZE}, or "
+        f"{MAX_DAY_PAGE_SIZE} beyond 1h)",
     )
     parser.add_argument(
         "--offset", type=_parse_count, default=0, metavar="N", help="skip the first N rows"

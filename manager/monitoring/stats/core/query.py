@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from manager.reporting.history import FINE_STEP_S, RETENTION_BY_STEP_S
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
 from skep.api.types.cluster_stats import (
+    MAX_DAY_PAGE_SIZE,
     MAX_HISTORY_PAGE_SIZE,
     MAX_HISTORY_S,
     MAX_PAGE_SIZE,
@@ -57,8 +59,8 @@ class StatsQuery:
             raise InvalidArgument("offset must not be negative")
         if not 0 <= self.limit <= self._max_limit:
             raise InvalidArgument(
-                f"limit must be 0 to {MAX_PAGE_SIZE}, or to {MAX_HISTORY_PAGE_SIZE} with history: "
-                "use offset for further pages"
+                f"limit must be 0 to {MAX_PAGE_SIZE}, to {MAX_HISTORY_PAGE_SIZE} with history, or "
+                f"to {MAX_DAY_PAGE_SIZE} with more than an hour: use offset for further pages"
             )
 
     @property
@@ -84,4 +86,6 @@ class StatsQuery:
 
     @property
     def _max_limit(self) -> int:
+        if self.history_s > RETENTION_BY_STEP_S[FINE_STEP_S]:
+            return MAX_DAY_PAGE_SIZE
         return MAX_HISTORY_PAGE_SIZE if self.history_s else MAX_PAGE_SIZE

@@ -142,6 +142,7 @@ async def test_tasks_are_filtered_sorted_and_paged(
         ("nodes?history=86401", 400, "the last day"),
         ("nodes?limit=1001", 400, "offset"),
         ("nodes?limit=251&history=60", 400, "250 with history"),
+        ("nodes?limit=101&history=3601", 400, "100 with more than an hour"),
         ("nodes?offset=-1", 400, "negative"),
         ('nodes?filters={"stack":["a"]}', 400, "invalid filter 'stack'"),
         ('tasks?filters={"service":["nope"]}', 404, "nope"),
