@@ -125,3 +125,13 @@ def test_history_outlives_a_killed_leader_and_the_restart_of_all_managers(served
     wait_for_steps()
 
     assert list_busy_steps(follower, 86400) != {}
+
+
+def test_demoted_manager_keeps_no_history(served):
+    directory = served[2].root / "data/swarm/history"
+    wait_until(directory.exists, "the first step", 60)
+    wait_for_managers(served[0], 3)
+
+    served[0].docker("node", "demote", served[2].hostname)
+
+    wait_until(lambda: not directory.exists(), "the removal of the history", 60)

@@ -220,3 +220,15 @@ async def test_usage_is_recorded_only_from_a_current_session() -> None:
         assert sessions.stats.nodes.list_ids() == []
         dispatcher.Heartbeat(HeartbeatRequest(session_id=session, usage=usage), context())
         assert sessions.stats.nodes.list_ids() == ["w1"]
+
+
+async def test_malformed_traffic_is_noted_and_does_not_fail_the_heartbeat() -> None:
+    async with small_cluster(workers=1) as cluster:
+        dispatcher, sessions = _create_dispatcher(cluster)
+        _call_as("w1")
+        session = (await _first(_session(dispatcher, context()))).session_id
+
+        dispatcher.Heartbeat(HeartbeatRequest(session_id=session, traffic=[b"\xc1"]), context())
+        assert list(sessions.stats.traffic_problems) == ["w1"]
+        dispatcher.Heartbeat(HeartbeatRequest(session_id=session, traffic=[b"\x80"]), context())
+        assert sessions.stats.traffic_problems == {}
