@@ -11,6 +11,7 @@ from manager.monitoring.anomalies.core.attribution import (
     Attribution,
     TaskHits,
     attribute_hits,
+    is_replaced,
     is_restart,
 )
 from manager.monitoring.anomalies.core.bursts import Burst
@@ -159,8 +160,12 @@ class AnomalyLoop:
         if burst.reported_s is None:
             burst.is_restart = is_restart(rows, burst.hits, suspicion.started_ns)
             interval_s = _INTERVAL_S if now_s - burst.last_s < interval_s else interval_s
-        elif any(row.task.ended_ns > suspicion.started_ns for row in rows):
-            burst.is_restart = True  # a problem that a deploy has fixed did not end by itself
+        else:
+            task_id = suspicion.attribution.task_id
+            burst.is_replaced = is_replaced(self._store.view(), service_id, task_id)
+            # A problem that a deploy has fixed did not end by itself, and is no usual burst.
+            has_stopped_task = any(row.task.ended_ns > suspicion.started_ns for row in rows)
+            burst.is_restart |= has_stopped_task or burst.is_replaced
         suspicion.next_attribution_s = now_s + max(interval_s, len(rows) / _ATTRIBUTED_TASKS_PER_S)
 
 

@@ -74,3 +74,11 @@ def is_restart(rows: Sequence[TaskHits], hits: int, started_ns: int) -> bool:
     )
     running_hits = sum(row.hits for row in rows if row.task.status.State is TaskState.RUNNING)
     return has_stopped_task and 2 * running_hits < hits
+
+
+def is_replaced(view: View, service_id: str, task_id: str) -> bool:
+    """Return whether a task has been removed, or has ended and has an outdated spec."""
+    task, service = view.tasks.get(task_id), view.services.get(service_id)
+    if task is None or service is None:
+        return bool(task_id)
+    return task.ended_ns > 0 and task.spec != service.spec.TaskTemplate

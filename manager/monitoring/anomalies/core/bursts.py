@@ -30,6 +30,7 @@ class Burst:
     streak:         the latest trials that were all hits.
     longest_run_s:  the longest part without a pause of `CALM_S`. The last began at `run_start_s`.
     is_restart:     a task has stopped, which explains the hits or their end.
+    is_replaced:    an update or a rollback has replaced the task with the most hits.
     reported_s:     when the burst became a problem.
     """
 
@@ -48,6 +49,7 @@ class Burst:
     peak_excess: float = 0.0
     streak: int = 0
     is_restart: bool = False
+    is_replaced: bool = False
     reported_s: float | None = None
 
     @property

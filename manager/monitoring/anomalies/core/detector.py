@@ -144,11 +144,8 @@ class Detector:
         if burst.reported_s is None and not burst.excess:
             return True
         hold_s = CALM_S if burst.reported_s is None else _HOLDS_S[self._relapses]
-        return (
-            self._is_latest_calm
-            and now_s - burst.last_s >= hold_s
-            and burst.calm_trials * burst.share >= _MISSING_HITS
-        )
+        has_recovered = self._is_latest_calm and burst.calm_trials * burst.share >= _MISSING_HITS
+        return now_s - burst.last_s >= hold_s and (has_recovered or burst.is_replaced)
 
     def _close(self, burst: Burst, now_s: float) -> None:
         self.burst = None

@@ -136,3 +136,18 @@ async def test_removed_service_loses_its_verdict(leader):
     leader.loop.prune()
 
     assert leader.verdicts.problems == {}
+
+
+async def test_problem_ends_without_requests_once_its_task_is_replaced(leader):
+    async def stay_idle():
+        for _ in range(10):
+            leader.clock.advance(5)
+            await leader.loop.judge_services()
+        return leader.verdicts.problems
+
+    await leader.serve(10, t1=count(25, 25))
+    assert await stay_idle()
+
+    await leader.cluster.store.update(lambda tx: tx.tasks.remove("t1"))
+
+    assert await stay_idle() == {}
