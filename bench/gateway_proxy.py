@@ -1,6 +1,7 @@
 """`python -m bench.gateway_proxy`: compare the gateway's proxy with plain HAProxy and Traefik.
 
-All run in one network namespace, on loopback, in front of the same two tasks. Needs root and wrk.
+It is also compared with itself without its counts and access log. All run on loopback, in front of
+two tasks. Needs root and wrk.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ import uvloop
 from bench.store import Report
 from engine.adapters.runtime import pidfd
 from engine.gateway.access_log.writer import AccessLogWriter
+from engine.gateway.core.haproxy.config import CONFIG
 from engine.gateway.core.route import ProxyRoute
-from engine.gateway.haproxy.process import find_binary, inspect_host
+from engine.gateway.haproxy.process import assemble_config, find_binary, inspect_host
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from engine.settings import Settings
@@ -45,6 +47,11 @@ _PLAIN_PORTS = {"steady": 8001, "rollout": 8002, "retries": 8004}
 _TRAEFIK_PORT = 8003
 _SHARE = 5
 _NO_RETRIES = "HAProxy without retries"
+_UNOBSERVED = "without counts and log"
+_OBSERVING_LINES = re.compile(
+    r"^(log |log-format |error-log-format |capture |server daemon |.*(table started|txn\.own)).*\n",
+    re.MULTILINE,
+)
 
 _DEFAULTS = """
 defaults
@@ -149,7 +156,7 @@ def _traefik_config() -> str:
 
 
 @contextmanager
-def _run_server(port: int, *command: str | Path) -> Iterator[int]:
+def _run_server(port: int, *command: str | Path, cwd: Path | None = None) -> Iterator[int]:
     """Run a server, and yield its pid once it answers on the port."""
 
     def is_ready() -> bool:
@@ -159,7 +166,9 @@ def _run_server(port: int, *command: str | Path) -> Iterator[int]:
         return False
 
     # The kernel divides CPU time among sessions (autogroup), and the gateway's proxy has its own.
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, start_new_session=True) as server:
+    with subprocess.Popen(
+        command, cwd=cwd, stdout=subprocess.DEVNULL, start_new_session=True
+    ) as server:
         try:
             wait_until(is_ready, f"an answer of {command[0]}")
             yield server.pid
@@ -185,20 +194,57 @@ def _start_traefik(stack: ExitStack, directory: Path) -> int:
     return stack.enter_context(server)
 
 
+def _start_unobserved_gateway(stack: ExitStack, directory: Path) -> int:
+    """Start a copy of the gateway's proxy that counts only in rollouts, and logs nothing.
+
+    It needs the same ports, so it gets a network namespace and tasks of its own.
+    """
+    copy = directory / "unobserved"
+    assemble_config(directory / "proxy")
+    shutil.copytree(directory / "proxy", copy, ignore=shutil.ignore_patterns("*.sock"))
+    start, limit = (
+        "http-request set-var(txn.start) date(0,us)\n",
+        "http-request set-var(txn.limit) ",
+    )
+    config = _OBSERVING_LINES.sub("", (copy / CONFIG).read_text())
+    (copy / CONFIG).write_text(config.replace(start, "").replace(limit, start + limit))
+    with enter_new_namespace(directory / "second-namespace"):
+        _start_haproxy(stack, directory / "tasks.cfg", _TASKS_CONFIG, _TASK_PORT)
+        command = find_binary(), "-q", "-dMglobal", "-db", "-f", CONFIG, "-f", "slots.cfg"
+        return stack.enter_context(_run_server(80, *command, cwd=copy))
+
+
 def _cpu_s(pid: int) -> float:
     threads = Path(f"/proc/{pid}/task").glob("*/schedstat")
     return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
 
 
 def _load(contender: Contender, seconds: int) -> tuple[float, float]:
-    """Return requests per second, and the proxy's CPU microseconds per request."""
-    before_s = _cpu_s(contender.pid)
+    """Return requests per second, and the proxy's CPU microseconds per request.
+
+    The time includes that of this process, which writes the gateway's access log as a daemon does.
+    """
+    before_s = _cpu_s(contender.pid) + time.process_time()
     url, host = f"http://127.0.0.1:{contender.port}/", f"Host: {contender.host}"
-    output = subprocess.check_output(["wrk", "-t1", "-c32", f"-d{seconds}", "-H", host, url])
+    output = subprocess.check_output(
+        [
+            "nsenter",
+            f"--net=/proc/{contender.pid}/ns/net",
+            "wrk",
+            "-t1",
+            "-c32",
+            f"-d{seconds}",
+            "-H",
+            host,
+            url,
+        ]
+    )
     if b"Non-2xx" in output or b"Socket errors" in output:
         raise RuntimeError(output.decode())
     requests = int(re.findall(rb"(\d+) requests in", output)[0])
-    return requests / seconds, 1e6 * (_cpu_s(contender.pid) - before_s) / requests
+    time.sleep(0.2)  # the writer finishes before the next proxy's turn
+    cpu_s = _cpu_s(contender.pid) + time.process_time() - before_s
+    return requests / seconds, 1e6 * cpu_s / requests
 
 
 def measure_throughput(
@@ -212,7 +258,7 @@ def measure_throughput(
         cpu_us = statistics.median(run[name][1] for run in runs)
         report.add_info(f"{case}: {name}, CPU time", cpu_us, "µs/request")
     for name in ("route port", "host name"):
-        for other, target in (("HAProxy", 90), ("Traefik", 200)):
+        for other, target in (("HAProxy", 90), ("Traefik", 200), (f"{name} {_UNOBSERVED}", 90)):
             percent = statistics.median(100 * run[name][0] / run[other][0] for run in runs)
             report.add(f"{case}: {name} against {other}", percent, "%", target, least=True)
         if _NO_RETRIES in contenders:
@@ -279,10 +325,14 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                     stack, directory / "plain.cfg", config, _PLAIN_PORTS["steady"]
                 )
                 traefik = _start_traefik(stack, directory)
+                unobserved = _start_unobserved_gateway(stack, directory)
                 for case, port in _PLAIN_PORTS.items():
+                    own_ports = {"route port": proxy.get_route_port(case), "host name": 80}
                     contenders = {
-                        "route port": Contender(worker, proxy.get_route_port(case), f"{case}.test"),
-                        "host name": Contender(worker, 80, f"{case}.test"),
+                        name + suffix: Contender(pid, own_port, f"{case}.test")
+                        for name, own_port in own_ports.items()
+                        for suffix, pid in (("", worker), (f" {_UNOBSERVED}", unobserved))
+                    } | {
                         "HAProxy": Contender(plain, port, f"{case}.test"),
                         "Traefik": Contender(traefik, _TRAEFIK_PORT, f"{case}.test"),
                     }

@@ -65,6 +65,7 @@ from engine.routes import (
     containers_files,
     containers_io,
     containers_stats,
+    gateway,
     system,
 )
 from engine.routes import exec as execs
@@ -101,6 +102,7 @@ ROUTERS = (
     containers_io.router,
     containers_stats.router,
     execs.router,
+    gateway.router,
     image_routes.router,
     network_routes.router,
     plugin_routes.router,

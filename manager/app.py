@@ -23,6 +23,7 @@ from manager.data.operations import routes as volume_operations
 from manager.data.operations.queries import DataEnv
 from manager.data.restores import routes as volume_restores
 from manager.gateway import routes as gateway
+from manager.gateway_logs import routes as gateway_logs
 from manager.identity import routes as identity
 from manager.images.cleanup import routes as images
 from manager.logs import kept_routes as kept_logs
@@ -77,6 +78,7 @@ ROUTERS = (
     images.router,
     logins.router,
     logs.router,
+    gateway_logs.router,
     kept_logs.router,
     overview.router,
     providers.router,

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import string
 from typing import Final
+from urllib.parse import quote
 
 from msgspec import Struct
 
@@ -31,6 +33,8 @@ PAGE_PARAMETERS: Final = {
 
 _MAX_VALUES: Final = 100
 _MAX_VALUE_LENGTH: Final = 1024
+_UNESCAPED: Final = string.punctuation.replace('"', "")
+"""The punctuation that the log shows as it is."""
 _STATUS: Final = re.compile(r"0|[1-9][0-9][0-9]|[1-5]xx")
 _POSITION: Final = re.compile(r"[0-9]{1,18},[0-9]{1,18}")
 
@@ -69,7 +73,7 @@ def parse_log_filter(query: Arguments) -> GatewayLogFilter:
     statuses = (text for texts in _list_values(query, "status") for text in texts.split(","))
     return GatewayLogFilter(
         hosts=frozenset(host.lower() for host in _list_values(query, "host")),
-        paths=paths,
+        paths=tuple(quote(path, _UNESCAPED, errors="replace") for path in paths),
         statuses=frozenset(status for text in statuses for status in _parse_status(text)),
         slower_than_ms=slower_than_ms,
         is_refused=query.boolean("refused"),
@@ -89,7 +93,7 @@ def parse_page_request(query: Arguments) -> PageRequest:
 
 
 def _list_values(query: Arguments, name: str) -> list[str]:
-    values = query.texts(name)
+    values = [value for value in query.texts(name) if value]
     if len(values) > _MAX_VALUES or sum(map(len, values)) > _MAX_VALUE_LENGTH:
         raise InvalidArgument(
             f"the filter {name} is too long: it may have {_MAX_VALUES} values, with "

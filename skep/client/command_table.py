@@ -100,7 +100,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("status", "skep.client.commands.status:STATUS", "show the cluster's problems and the changes in progress"),
         Entry("top", "skep.client.commands.top:TOP", "show the resource usage and HTTP traffic of nodes, services and tasks"),
 
-        Entry("gateway", "", "show HTTP routes and their certificates"),
+        Entry("gateway", "", "show HTTP routes, their certificates and their requests"),
+        Entry("gateway logs", "skep.client.commands.gateway_logs:LOGS", "show the requests of all nodes, and why they were refused"),
         Entry("gateway status", "skep.client.commands.gateway:STATUS", "show routes, certificates and problems"),
 
         Entry("exec", "skep.client.commands.exec:EXEC", "run a command in a running task or container on any node"),

@@ -424,7 +424,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.traffic": {
         "TrafficHistory": classify("Start"),
-        "GatewayLogEntry": classify("Time Node Service ServiceID Task TaskID Reason", Client=LOGS, Method=LOGS, Host=LOGS, Path=LOGS, Error=MESSAGE),
+        "GatewayLogEntry": classify("Time Node Service ServiceID Task TaskID Reason", Client=LOGS, Method=LOGS, Host=LOGS, Path=LOGS, Warning=MESSAGE, Error=MESSAGE),
     },
     "skep.api.types.trust": {
         "TrustRule": classify("Repositories Signers"),

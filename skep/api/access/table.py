@@ -96,6 +96,8 @@ SKEP_OPERATIONS: Final = (
     Operation("UsageMetrics", "GET /cluster/stats/metrics", "inspect", "cluster", LEADER, level=FILTERED),
 
     Operation("GatewayStatus", "GET /cluster/gateway", "inspect", "cluster", LEADER_IF_REACHABLE, level=FILTERED),
+    Operation("GatewayLogs", "GET /cluster/gateway/logs", "logs", "service", MANAGER, STREAM, level=FILTERED),
+    Operation("NodeGatewayLogs", "GET /skep/gateway/logs", "logs", "service", EVERY_NODE, level=CLUSTER),
     Operation("TraefikConfiguration", "GET /cluster/traefik", "list", "service", MANAGER, level=FILTERED),
     Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT, level=PUBLIC),
     Operation("NodeHealthInspect", "GET /skep/health", "inspect", "node", DAEMON, level=CLUSTER),

@@ -91,7 +91,9 @@ class GatewayLogEntry(Struct, frozen=True, kw_only=True):
     Bytes:          the size of the response, with its headers.
     Reason:         why the gateway answered or ended the request itself; "" if a task answered.
     Omitted:        the number of further requests like this one that have no entry of their own.
-    Error:          if set, the entry is no request. It says which requests of `Node` are missing.
+
+    An entry with `Warning` or `Error` is not a request. `Warning` says which requests are missing
+    from a node's log, and `Error` why the log cannot be read.
     """
 
     Time: str
@@ -109,6 +111,7 @@ class GatewayLogEntry(Struct, frozen=True, kw_only=True):
     TaskID: str = ""
     Reason: str = ""
     Omitted: int = 0
+    Warning: str = ""
     Error: str = ""
 
 
@@ -126,3 +129,4 @@ class GatewayLogPage(Struct, frozen=True, kw_only=True):
     Head: list[int]
     HasGap: bool = False
     IsDiskFull: bool = False
+    IsOff: bool = False

@@ -115,5 +115,5 @@ def build_entry(record: LogRecord) -> GatewayLogEntry:
         TaskID=record.task_id,
         Reason=REASONS.get(record.reason, record.reason),
         Omitted=record.omitted,
-        Error=record.loss,
+        Warning=record.loss,
     )

@@ -145,12 +145,12 @@ async def test_proxy_serves_without_the_daemon_and_the_log_says_what_it_lost(har
 
     entries = read_entries(harness)
     assert [entry.Path for entry in entries[:2]] == ["/before", "/away"]
-    assert any("the daemon was away" in entry.Error for entry in entries)
+    assert any("the daemon was away" in entry.Warning for entry in entries)
 
 
 async def is_accounted_for(harness, count):
     """Send a request, with which HAProxy reports its losses, and count all earlier requests."""
     await harness.get("/after")
     entries = [entry for entry in read_entries(harness) if entry.Path != "/after"]
-    lost = sum(int(entry.Error.split()[0].replace(",", "")) for entry in entries if entry.Error)
-    return lost + sum(1 + entry.Omitted for entry in entries if not entry.Error) >= count
+    lost = sum(int(entry.Warning.split()[0].replace(",", "")) for entry in entries if entry.Warning)
+    return lost + sum(1 + entry.Omitted for entry in entries if not entry.Warning) >= count
