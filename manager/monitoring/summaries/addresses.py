@@ -12,7 +12,7 @@ from skep.api.labels.http import http_settings
 
 
 def list_addresses(view: View, service: Service, tasks: Iterable[TaskEntry]) -> list[str]:
-    """Return the URLs of a service's host names, and then those of its published HTTP port."""
+    """Return the URLs of a service's host names, and then those of its published HTTP ports."""
     if (settings := http_settings(service.spec.Labels)) is None:
         return []
     # Another scope's service may share the host name, and decide on its certificate.
@@ -20,12 +20,12 @@ def list_addresses(view: View, service: Service, tasks: Iterable[TaskEntry]) -> 
         f"{'https' if select_certificate(view.unfiltered, rule.name) else 'http'}://"
         f"{rule.name}{rule.path}"
         for rule in settings.hosts
-        if not rule.is_preview
+        if not rule.is_preview and not rule.redirect_to
     ]
     ports = [
         port.PublishedPort
         for port in service.endpoint.Ports
-        if port.TargetPort == settings.port and port.PublishedPort and port.Protocol in ("", "tcp")
+        if port.TargetPort in settings.ports and port.PublishedPort and port.Protocol in ("", "tcp")
     ]
     # Unlike other nodes, the node of a running task answers with any publish mode and policy.
     host = next(_iter_node_hosts(view, tasks), "") if ports else ""

@@ -5,9 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
+from msgspec.structs import replace
+
 from manager.monitoring.summaries.addresses import list_addresses
 from manager.monitoring.summaries.batching import iter_timed_batches, render_page, select_by_name
 from manager.monitoring.summaries.jobs import summarize_job
+from manager.orchestrator.core.defaults import get_service_policy
+from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
 from manager.reporting.search import SummaryQuery, get_image, get_image_name
 from manager.routing.env import ClusterEnv
 from manager.services.queries import get_mode_name
@@ -21,6 +25,8 @@ from manager.state.queries.stacks import find_latest, list_services
 from manager.state.refs import resolve_service
 from manager.tasks.core.index import TaskIndex
 from manager.tasks.index_cache import TaskIndexCache
+from skep.api.labels.http import http_settings
+from skep.api.types.services import UpdateConfig, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.summaries import ServiceSummary, StackSummary, SummaryPage
 from skep.process.times import to_api_time
@@ -39,7 +45,12 @@ async def summarize_services(
     async with cache.open(env.store) as (view, index):
         candidates = find_services(view, query.ref, stack)
         services = await select_by_name(candidates, matches, lambda service: service.spec.Name)
-        render = partial(_render_service, view, index, env.store.now_ns())
+        now_ns = env.store.now_ns()
+
+        def render(service: Service) -> ServiceSummary:
+            row = _render_service(view, index, now_ns, service)
+            return replace(row, UpdatePolicy=_render_policy(view, service)) if query.ref else row
+
         return await render_page(query.select_page(services), len(services), render)
 
 
@@ -85,9 +96,27 @@ def _render_service(view: View, index: TaskIndex, now_ns: int, service: Service)
         RolloutState=rollout.state if rollout and is_latest_update(service, rollout) else "",
         IsHalted=rollout is not None and is_halted(rollout),
         UpdatedAt=to_api_time(service.meta.updated_ns),
+        IsHttp=http_settings(service.spec.Labels) is not None,
         Addresses=list_addresses(view, service, tasks.current),
         Restarts=tasks.restart_count,
         Job=summarize_job(view, service, now_ns),
+    )
+
+
+def _render_policy(view: View, service: Service) -> UpdateConfig:
+    state = view.unfiltered  # the order depends on all services that write to its volumes
+    policy = get_service_policy(
+        with_safe_order(state, service),
+        is_rollback=False,
+        defaults_to_start_first=starts_first_by_default(state, service),
+    )
+    return UpdateConfig(
+        Parallelism=policy.parallelism,
+        Delay=policy.delay_ns,
+        FailureAction=policy.action.value,
+        Monitor=policy.monitor_ns,
+        MaxFailureRatio=policy.max_failure_ratio,
+        Order=(UpdateOrder.START_FIRST if policy.is_start_first else UpdateOrder.STOP_FIRST).value,
     )
 
 

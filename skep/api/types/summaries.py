@@ -12,6 +12,7 @@ from typing import Generic, TypeVar
 from msgspec import Struct, field
 
 from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import StackHistoryEntry
 
 RowT = TypeVar("RowT")
@@ -77,8 +78,10 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     UpdateState:   as in `UpdateStatus`; "" before the first update.
     RolloutState:  the state of the last rollout; "" if there is none or it is outdated.
     IsHalted:      a failure or missing data has paused the rollout.
+    IsHttp:        it has an HTTP port, so the gateways count and log its requests.
     Addresses:     the URLs of its host names, then those of its HTTP port on one of its nodes.
     Restarts:      how often its current tasks' slots have restarted since their last update.
+    UpdatePolicy:  the policy in effect, with its defaults; null unless `ref` names the service.
     """
 
     ID: str
@@ -93,9 +96,11 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     RolloutState: str
     IsHalted: bool
     UpdatedAt: str
+    IsHttp: bool = False
     Addresses: list[str] = field(default_factory=list)
     Restarts: int = 0
     Job: JobSummary | None = None
+    UpdatePolicy: UpdateConfig | None = None
 
 
 class TaskSummary(Struct, frozen=True, kw_only=True):

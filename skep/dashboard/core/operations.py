@@ -25,6 +25,7 @@ ALLOWED_OPERATIONS: Final = frozenset({
     "StackSummaryList", "StackInspect", "StackLogs", "StackHistory", "StackDiff", "StackRollback",
     "ServiceSummaryList", "ServiceStatsList", "ServiceInspect", "ServiceUpdate", "ServiceLogLines",
     "ServiceVolumeList", "RevisionList", "ServiceDiff", "RevisionRollback",
+    "StackRollbackPlan", "RevisionRollbackPlan", "JobRunStart", "GatewayLogs",
     "RolloutList", "RolloutInspect", "RolloutHistory", "RolloutSeries", "RolloutControl",
     "TaskSummaryList", "TaskStatsList", "ClusterVolumeList", "VolumeOperationList",
     "SecretSummaryList", "SecretVersions", "SecretRotation",

@@ -256,6 +256,7 @@ def test_open_dialog_does_not_promote_after_a_failure(log_in, manager: Host) -> 
 
     manager.docker("kill", manager.docker("ps", "-qf", "label=side=new").stdout.strip())
     expect(page.locator(".page-header")).to_contain_text("rollout halted")
+    expect(card(page, "Progress").locator("a[href*='cart/logs?task=']")).to_have_count(1)
     button(dialog, "Promote to 100%").click()
 
     expect(dialog).to_contain_text("has changed since you looked at it")
@@ -264,6 +265,7 @@ def test_open_dialog_does_not_promote_after_a_failure(log_in, manager: Host) -> 
     button(page, "Abort").click()
     confirm(page, "Abort", "skep rollout abort cart")
     expect(page.locator("[aria-current=step]")).to_contain_text("Aborted")
+    expect(card(page, "Checks")).not_to_contain_text("pending")
     expect(button(page, "Retry")).to_have_count(0)  # it needs the right to update the service
 
 
@@ -284,9 +286,15 @@ def test_logs_are_merged_followed_searched_and_shown_as_text(page: Page, manager
 def test_terminal_runs_a_shell_in_a_task_of_another_node(page: Page, manager: Host) -> None:
     page.goto("services/shop_orders")
     link(page, "Terminal of shop_orders.2").click()
-    button(page, "Connect").click()
+    held = []
+    page.route("**/exec", lambda route: held.append(route))  # noqa: PLW0108 - no built-ins
+    with page.expect_request("**/exec"):
+        button(page, "Connect").click()
+    page.keyboard.type("echo early-$((1+1))\n")
+    expect(card(page, "Terminal")).to_contain_text("Connecting")
+    held[0].continue_()
     screen = page.locator(".xterm-rows")
-    expect(screen).to_contain_text("/ #")
+    expect(screen).to_contain_text("early-2")
 
     page.keyboard.type("echo $((6*7)) > /typed; printf '\\033[38;2;255;170;0m%s\\n' `cat typed`\n")
     expect(screen.get_by_text("42", exact=True)).to_have_css("color", "rgb(255, 170, 0)")
@@ -418,7 +426,7 @@ def test_viewer_is_offered_no_action_and_is_refused(log_in, manager: Host) -> No
     page = log_in("vera", ["viewers"], "services/shop_orders")
     main = page.get_by_role("main")
     expect(rows(page, "shop_orders.1")).to_be_visible()
-    offers = re.compile("Scale|Restart|Logs|Terminal|Secrets|Audit|Roll back|Drain")
+    offers = re.compile("Scale|Restart|Log of|Logs|Terminal|Secrets|Audit|Roll back|Drain")
     offered = page.get_by_role("link", name=offers).or_(page.get_by_role("button", name=offers))
     expect(offered).to_have_count(0)
     for address in ("services/shop_orders/revisions", "stacks/shop/revisions"):
@@ -494,7 +502,12 @@ def test_deployer_acts_only_in_the_scope_and_is_audited(log_in, page: Page, mana
     expect(button(tab, "Log in")).to_be_visible()
 
     page.goto("audit?user=dora")
-    expect(rows(page, "StackRollback")).to_contain_text("succeeded")
+    expect(rows(page, "StackRollback")).to_have_text(
+        [
+            re.compile(r"succeeded.*StackRollback(?!Plan)"),
+            re.compile(r"succeeded.*StackRollbackPlan"),
+        ]
+    )
     assert manager.docker("exec", "shop_orders.1", "sh", "-c", "echo $FLOW").stdout == "classic\n"
 
 

@@ -16,8 +16,10 @@ export function followLog(
   let seenByTask = new Map<string, string>();
   let newestS = 0;
   let lastError: string | undefined;
+  const warnings = new Set<string>();
 
   function isNew(line: StackLogLine): boolean {
+    if (line.Warning) return !warnings.has(line.Warning) && Boolean(warnings.add(line.Warning));
     // Times have a fixed width, so they compare as text.
     const isRepeated = line.Error
       ? line.Error === lastError

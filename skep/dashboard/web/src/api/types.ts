@@ -256,7 +256,28 @@ export interface Finding {
   Command: string;
   After: string;
   TaskID: string;
+  ServiceID: string;
   Output: Array<string>;
+}
+
+export interface GatewayLogEntry {
+  Time: string;
+  Node: string;
+  Client: string;
+  Method: string;
+  Host: string;
+  Path: string;
+  Status: number;
+  DurationMs: number;
+  Bytes: number;
+  Service: string;
+  ServiceID: string;
+  Task: string;
+  TaskID: string;
+  Reason: string;
+  Omitted: number;
+  Warning: string;
+  Error: string;
 }
 
 export interface GenericResource {
@@ -310,6 +331,11 @@ export interface HistoryEntry {
 
 export interface ImageOptions {
   Subpath: string;
+}
+
+export interface JobRunResponse {
+  Iteration: number;
+  MustWait: boolean;
 }
 
 export interface JobStatus {
@@ -776,6 +802,12 @@ export interface ServiceRevision {
   Spec: ServiceSpec;
 }
 
+export interface ServiceRollbackPlan {
+  Changes: Array<StackChange>;
+  Warnings: Array<string>;
+  Hazards: Array<Hazard>;
+}
+
 export interface ServiceRotation {
   Service: string;
   State: "updating" | "done" | "paused" | "halted" | "rolling back" | "rolled back";
@@ -830,9 +862,11 @@ export interface ServiceSummary {
   RolloutState: string;
   IsHalted: boolean;
   UpdatedAt: string;
+  IsHttp: boolean;
   Addresses: Array<string>;
   Restarts: number;
   Job: JobSummary | null;
+  UpdatePolicy: UpdateConfig | null;
 }
 
 export interface ServiceVolume {
@@ -895,6 +929,18 @@ export interface StackLogLine {
   Stream: string;
   Text: string;
   Error?: string;
+  Warning?: string;
+}
+
+export interface StackRollbackPlan {
+  Stack: string;
+  Revision: number;
+  IsAborted: boolean;
+  Changes: Array<StackChange>;
+  Warnings: Array<string>;
+  Errors: Array<string>;
+  Hazards: Array<Hazard>;
+  Defaults: "0.3.0" | "0.4.0";
 }
 
 export interface StackServiceStatus {

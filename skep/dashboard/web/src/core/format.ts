@@ -6,7 +6,13 @@ export type Format = (value: number | null | undefined) => string;
 
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const precise = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
-const round = (value: number) => (value < 1000 ? precise : whole).format(value);
+const hundredths = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
+
+/** Keep three digits and at most two decimals. A small amount never looks like none. */
+function round(value: number): string {
+  if (value > 0 && value < 0.005) return "<0.01";
+  return (value < 10 ? hundredths : value < 1000 ? precise : whole).format(value);
+}
 
 function orNone(format: (value: number) => string): Format {
   return (value) => (value == null ? NONE : format(value));
@@ -15,7 +21,7 @@ function orNone(format: (value: number) => string): Format {
 export const formatNumber = orNone(round);
 export const formatPercent = orNone((value) => `${round(value)}%`);
 export const formatRate = orNone((value) => `${round(value)}/s`);
-export const formatCores = orNone((nanoCpus) => round(Math.round(nanoCpus / 1e5) / 1e4));
+export const formatCores = orNone((nanoCpus) => round(nanoCpus / 1e9));
 export const formatMs = orNone((ms) => (ms < 1000 ? `${round(ms)} ms` : `${round(ms / 1000)} s`));
 export const formatByteRate = orNone((bytes) => `${formatBytes(bytes)}/s`);
 
@@ -35,6 +41,16 @@ export function formatDuration(seconds: number): string {
   return `${Math.round(seconds / size)} ${unit}`;
 }
 
+/** Format a duration of a spec exactly, as in `1 min 30 s`. */
+export function formatNs(ns: number): string {
+  const ms = Math.round(ns / 1e6);
+  if (ms < 1000) return `${ms} ms`;
+  const parts = { h: Math.floor(ms / 3.6e6), min: Math.floor(ms / 6e4) % 60, s: (ms % 6e4) / 1000 };
+  return Object.entries(parts)
+    .flatMap(([unit, count]) => (count ? `${count} ${unit}` : []))
+    .join(" ");
+}
+
 export function formatRelativeTime(timeMs: number, nowMs: number): string {
   const seconds = (nowMs - timeMs) / 1000;
   if (Math.abs(seconds) < 5) return "just now";
@@ -49,6 +65,11 @@ export function formatClock(timeMs: number): string {
 export function formatImage(image: string): string {
   const [name = "", digest] = image.split("@");
   return !digest || /:[^/]+$/.test(name) ? name : `${name}@${digest.slice(0, 19)}`;
+}
+
+/** Shorten each digest in a text to twelve digits, as in an image's short id. */
+export function shortenDigests(text: string): string {
+  return text.replace(/(sha256:[0-9a-f]{12})[0-9a-f]{52}/g, "$1");
 }
 
 export function formatWords(identifier: string): string {

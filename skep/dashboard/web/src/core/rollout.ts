@@ -41,3 +41,12 @@ export function listVerbs(rollout: RolloutStatus): RolloutVerb[] {
       return [];
   }
 }
+
+/** Split a message at the task that it names as failed, as in `web.1.ID failed: …`. */
+export function findFailedTask(message: string) {
+  const match = /([\w-]+)\.(\w+)\.([a-z0-9]{25})(?= failed)/.exec(message);
+  if (!match) return undefined;
+  const [text, service = "", slot, id = ""] = match;
+  const [before, after] = [message.slice(0, match.index), message.slice(match.index + text.length)];
+  return { before, after, service, id, name: `${service}.${slot}` };
+}

@@ -3,7 +3,7 @@ export function sh(parts: TemplateStringsArray, ...values: (string | number)[]):
   return String.raw(parts, ...values.map((value) => quote(String(value))));
 }
 
-function quote(word: string): string {
+export function quote(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 

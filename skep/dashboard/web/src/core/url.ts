@@ -18,3 +18,13 @@ export function withQuery(target: string, params: Params): string {
   }
   return query.size ? `${target}?${query}` : target;
 }
+
+/** Return whether a link may lead to this address: HTTP or HTTPS, and no wildcard host. */
+export function isWebAddress(address: string): boolean {
+  return /^https?:\/\/[\w[]/.test(address) && URL.canParse(address);
+}
+
+/** Return the page with a service's log, or with one task's. It also works if the task is gone. */
+export function getLogPage(service: string, task?: string): string {
+  return withQuery(path`/services/${service}/logs`, { task });
+}

@@ -3,7 +3,7 @@ import { formatWords } from "~/core/format";
 export type Tone = "good" | "bad" | "warning" | "busy" | "neutral";
 
 const STATES: Partial<Record<Tone, string[]>> = {
-  good: "running ready leader reachable completed deployed done passing succeeded current".split(
+  good: "running ready leader reachable complete completed deployed done passing passed succeeded current".split(
     " ",
   ),
   bad: [
@@ -11,12 +11,14 @@ const STATES: Partial<Record<Tone, string[]>> = {
     ..."rollback_failed refused revoked reload_failed sync-failed untrusted die oom".split(" "),
   ],
   warning: [
-    ..."warning waiting paused pause drain degraded forced lost unknown disconnected".split(" "),
+    ..."warning retrying waiting paused pause drain degraded forced lost unknown disconnected".split(
+      " ",
+    ),
     ..."rolling_back rolled_back rollback_started rollback_paused outdated".split(" "),
   ],
   busy: [
     ..."progress new pending assigned accepted preparing starting stopping moving".split(" "),
-    ..."updating deploying rolling_out holding baking started finishing".split(" "),
+    ..."updating deploying rolling_out holding baking started finishing watching".split(" "),
   ],
 };
 

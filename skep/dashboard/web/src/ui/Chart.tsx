@@ -7,13 +7,16 @@ import { theme } from "~/state/theme";
 const HEIGHT = 150;
 const MIN_SPAN_S = 30;
 const TICK_STEPS_S = [10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 86400, 604800];
+const ROUND_NUMBERS = Array.from({ length: 16 }, (_, i) => 10 ** (i - 2)).flatMap((power) =>
+  [1, 2, 5].map((factor) => factor * power),
+);
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
 
 export interface Line {
   label: string;
   values: (number | null)[];
   /** A colour of styles/theme.css. */
-  color: "blue" | "amber" | "muted";
+  color: "blue" | "amber" | "red" | "muted";
   isDashed?: boolean;
   isStepped?: boolean;
 }
@@ -122,7 +125,7 @@ function buildOptions(
         space: 26,
         grid: { stroke: resolveColor(element, "border"), width: 1 },
         values: (_plot, ticks) => ticks.map(format),
-        ...(isBytes && { incrs: POWERS_OF_TWO }),
+        incrs: isBytes ? POWERS_OF_TWO : ROUND_NUMBERS,
       },
     ],
     series: [

@@ -11,6 +11,7 @@ const PATHS = {
   secrets: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3M12 15v1",
   events: "M3 12h4l3-7 4 14 3-7h4",
   audit: "M6 3h12v18H6zM9.5 8h5M9.5 12h5M9.5 16h2",
+  log: "M5 6h14M5 10h9M5 14h14M5 18h7",
   terminal: "M5 7l5 5-5 5M13 17h6",
   search: "M10.5 4a6.5 6.5 0 1 0 .01 0zM15.5 15.5L20 20",
   copy: "M9 9h11v11H9zM5 15H4V4h11v1",

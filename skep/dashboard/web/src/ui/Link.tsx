@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { BASE, path, withQuery } from "~/core/url";
+import { BASE, isWebAddress, path, withQuery } from "~/core/url";
 import { navigate } from "~/state/router";
 
 interface Props {
@@ -19,7 +19,14 @@ export function Link({ to, label, isCurrent, ...rest }: Props) {
   }
   const current = isCurrent ? "page" : undefined;
   return (
-    <a href={BASE + to} onClick={follow} aria-label={label} aria-current={current} {...rest} />
+    <a
+      href={BASE + to}
+      onClick={follow}
+      aria-label={label}
+      title={label}
+      aria-current={current}
+      {...rest}
+    />
   );
 }
 
@@ -31,4 +38,14 @@ export function ObjectLink({ kind, name, id }: { kind: string; name: string; id?
     return <Link to={withQuery("/volumes", { search: name })}>{name}</Link>;
   if (!name || !KINDS_WITH_PAGES.includes(kind)) return <>{name}</>;
   return <Link to={path`/${kind}s/${id || name}`}>{name}</Link>;
+}
+
+/** A link to an application, in a new tab. Any other kind of address stays text. */
+export function ExternalLink({ to }: { to: string }) {
+  if (!isWebAddress(to)) return <span>{to}</span>;
+  return (
+    <a href={to} class="external" target="_blank" rel="noopener noreferrer">
+      {to}
+    </a>
+  );
 }

@@ -33,17 +33,18 @@ interface TileProps {
   label: string;
   value: string;
   unit: string;
-  note: string;
-  children: ComponentChildren;
+  note?: ComponentChildren;
+  isBad?: boolean;
+  children?: ComponentChildren;
 }
 
-/** A large number with its bar. */
-export function Tile({ label, value, unit, note, children }: TileProps) {
+/** A large number, with a bar and a note. */
+export function Tile({ label, value, unit, note, isBad, children }: TileProps) {
   return (
     <div class="card tile">
       <h2>{label}</h2>
       <p>
-        <b>{value}</b> {unit}
+        <b class={isBad ? "is-bad" : undefined}>{value}</b> {unit}
       </p>
       {children}
       <small>{note}</small>

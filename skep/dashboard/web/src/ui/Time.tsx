@@ -25,6 +25,18 @@ export function Timestamp({ timeMs }: { timeMs: number }) {
   );
 }
 
+/** A time in the past or future, and how far away it is. */
+export function FullTime({ time }: { time: string }) {
+  return (
+    <>
+      <RelativeTime time={time} />{" "}
+      <span class="muted">
+        (<Timestamp timeMs={Date.parse(time)} /> local time)
+      </span>
+    </>
+  );
+}
+
 export function Expiry({ time }: { time: string }) {
   const leftMs = Date.parse(time) - useStore(nowMs);
   if (leftMs > EXPIRY_WARNING_MS) return <RelativeTime time={time} />;

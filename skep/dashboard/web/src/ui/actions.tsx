@@ -31,6 +31,9 @@ interface DialogProps {
   command: string;
   confirm: string;
   isDangerous?: boolean;
+  /** Its plan is still loading, or shows that the action would be refused. */
+  isBlocked?: boolean;
+  isWide?: boolean;
   run: () => Promise<{ Warnings?: string[] | null; Hazards?: Hazard[] }>;
   /** The message after a success. Without one, the dialog stays open for its next step. */
   done?: string;
@@ -78,7 +81,12 @@ export function ActionDialog(props: DialogProps) {
   }
 
   return (
-    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={close}>
+    <dialog
+      ref={dialog}
+      class={props.isWide ? "wide" : undefined}
+      aria-labelledby="dialog-title"
+      onClose={close}
+    >
       <form class="column" onSubmit={submit}>
         <h2 id="dialog-title">{props.title}</h2>
         {props.children}
@@ -95,6 +103,7 @@ export function ActionDialog(props: DialogProps) {
             type="submit"
             class={props.isDangerous ? "primary danger" : "primary"}
             aria-disabled={isBusy}
+            disabled={props.isBlocked}
           >
             {props.confirm}
           </button>

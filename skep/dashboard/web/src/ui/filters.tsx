@@ -6,7 +6,13 @@ import { Icon } from "./Icon";
 
 const TYPING_DELAY_MS = 200;
 
-export function SearchBox({ label, param = "search" }: { label: string; param?: string }) {
+interface SearchProps {
+  label: string;
+  param?: string;
+  maxLength?: number;
+}
+
+export function SearchBox({ label, param = "search", maxLength }: SearchProps) {
   const value = useParams()[param] ?? "";
   const [text, setText] = useState(value);
   useLayoutEffect(() => setText(value), [value]);
@@ -22,6 +28,7 @@ export function SearchBox({ label, param = "search" }: { label: string; param?: 
         type="search"
         aria-label={label}
         placeholder={label}
+        maxLength={maxLength}
         value={text}
         onInput={(event) => setText(event.currentTarget.value)}
       />

@@ -2,7 +2,9 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
-import { Link } from "./Link";
+import { ExternalLink, Link } from "./Link";
+
+const MAX_ADDRESSES = 6;
 
 interface HeaderProps {
   title: string;
@@ -10,10 +12,19 @@ interface HeaderProps {
   parents?: [string, string][];
   badge?: ComponentChildren;
   subtitle?: ComponentChildren;
+  /** The URLs of an application. */
+  addresses?: string[];
   children?: ComponentChildren;
 }
 
-export function PageHeader({ title, parents, badge, subtitle, children }: HeaderProps) {
+export function PageHeader({
+  title,
+  parents,
+  badge,
+  subtitle,
+  addresses = [],
+  children,
+}: HeaderProps) {
   useEffect(() => {
     document.title = `${title} · Skep`;
   }, [title]);
@@ -34,6 +45,18 @@ export function PageHeader({ title, parents, badge, subtitle, children }: Header
           {badge}
         </div>
         {subtitle && <p class="muted">{subtitle}</p>}
+        {addresses.length > 0 && (
+          <ul class="addresses" aria-label="Addresses">
+            {addresses.slice(0, MAX_ADDRESSES).map((address) => (
+              <li key={address}>
+                <ExternalLink to={address} />
+              </li>
+            ))}
+            {addresses.length > MAX_ADDRESSES && (
+              <li>and {addresses.length - MAX_ADDRESSES} more</li>
+            )}
+          </ul>
+        )}
       </div>
       <div class="row">{children}</div>
     </div>
@@ -92,9 +115,10 @@ export function Card({ title, tools, children }: CardProps) {
 }
 
 /** Labelled values, without the empty ones. */
-export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
+export function Facts(props: { facts: Record<string, ComponentChildren>; isAligned?: boolean }) {
+  const { facts, isAligned } = props;
   return (
-    <dl class="facts">
+    <dl class={isAligned ? "facts aligned" : "facts"}>
       {Object.entries(facts)
         .filter(([, value]) => value)
         .map(([label, value]) => (

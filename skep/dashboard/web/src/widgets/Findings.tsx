@@ -1,26 +1,28 @@
 import type { ComponentChildren } from "preact";
 import type { Finding, Overview } from "~/api/types";
-import { capitalize } from "~/core/format";
-import { path } from "~/core/url";
-import { useMay } from "~/state/context";
+import { capitalize, formatLogText, shortenDigests } from "~/core/format";
+import { findFailedTask } from "~/core/rollout";
+import { getLogPage, path, withQuery } from "~/core/url";
+import { type May, useMay } from "~/state/context";
 import { useQuery } from "~/state/query";
 import { Badge, getTone } from "~/ui/Badge";
 import { Command } from "~/ui/Command";
 import { Icon } from "~/ui/Icon";
 import { Link, ObjectLink } from "~/ui/Link";
-import { Notice } from "~/ui/states";
+import { Card } from "~/ui/layout";
+
+const MAX_PROBLEMS = 10;
+const OUTPUT_POLL_MS = 120_000;
 
 export const isAboutRollout = ({ Kind, Reason }: Finding) =>
   Kind === "service" && /^(rollout-|rolling-out)/.test(Reason);
 
-export function FindingItem({
-  finding,
-  children,
-}: {
-  finding: Finding;
-  children?: ComponentChildren;
-}) {
-  const { Level, Kind, Name, Reason, Message } = finding;
+export function FindingItem(props: { finding: Finding; children?: ComponentChildren }) {
+  const { finding, children } = props;
+  const { Level, Kind, Name, Reason, Message, After, Output = [] } = finding;
+  const may = useMay();
+  const links = listLinks(finding, may);
+  const isReplaced = links.length > 0 && / logs /.test(finding.Command);
   return (
     <li>
       <Icon name={getTone(Level)} />
@@ -37,24 +39,98 @@ export function FindingItem({
           <Badge state={Reason} tone={getTone(Level)} />
         </div>
         {children}
-        <p>{capitalize(Message)}</p>
-        {finding.Command && <Command text={finding.Command} />}
+        <p>{capitalize(shortenDigests(Message))}</p>
+        {After && <p>After: {shortenDigests(After)}</p>}
+        <LastLines lines={Output} />
+        {links.length > 0 && (
+          <div class="links">
+            {links.map(([label, to]) => (
+              <Link key={to} to={to}>
+                {label}
+              </Link>
+            ))}
+          </div>
+        )}
+        {finding.Command && !isReplaced && <Command text={finding.Command} />}
       </div>
     </li>
   );
 }
 
-/** The problems of one object, as `skep status` reports them. */
-export function Problems({ kind, name }: { kind: string; name: string }) {
+/** Return the label and the page of each log that may explain a finding. */
+function listLinks(
+  { Kind, Name, Message, TaskID, Command }: Finding,
+  may: May,
+): [string, string][] {
+  const links: [string, string][] = [];
+  const failed = findFailedTask(Message);
+  const wantsLog = TaskID || /(service|stack) logs /.test(Command);
+  if (!may("logs service")) return links;
+  if (Kind === "service" && / gateway logs /.test(Command)) {
+    const [status, slower] = [/--status (\w+)/, /--slower-than (\w+)/].map(
+      (flag) => flag.exec(Command)?.[1],
+    );
+    links.push([
+      "Show the requests",
+      withQuery(path`/services/${Name}/requests`, { status, slower }),
+    ]);
+  }
+  if (Kind === "service" && wantsLog) links.push(["Show the log", getLogPage(Name, TaskID)]);
+  else if (Kind === "stack" && wantsLog)
+    links.push(["Show the log", withQuery(path`/stacks/${Name}/logs`, { task: TaskID })]);
+  else if (TaskID) links.push(["Show the log", path`/tasks/${TaskID}/logs`]);
+  else if (failed) links.push(["Show the log", getLogPage(failed.service, failed.id)]);
+  return links;
+}
+
+/** The last lines that a task printed. */
+export function LastLines({ lines }: { lines: string[] }) {
+  if (!lines.length) return null;
+  return <samp class="last-lines">{lines.map(formatLogText).join("\n")}</samp>;
+}
+
+/**
+ * Add their tasks' last lines to problems. The nodes read logs for that, and the audit log records
+ * it, so the lines are requested only when the problems name other tasks.
+ */
+export function useOutput(problems: Finding[] = []): Finding[] {
+  const version = problems.map(({ TaskID = "" }) => TaskID).join("");
+  const target = useMay()("logs service") && version && "/cluster/overview?output=true";
+  const { data } = useQuery<Overview>(target, {
+    version,
+    everyMs: OUTPUT_POLL_MS,
+    ignoresEvents: true,
+  });
+  return problems.map((finding) => {
+    const { TaskID, Reason } = finding;
+    const read = data?.Problems.find((other) => other.TaskID === TaskID && other.Reason === Reason);
+    return { ...finding, Output: read?.Output ?? [] };
+  });
+}
+
+interface ProblemsProps {
+  /** The names of the objects, by kind. */
+  of: Record<string, string[]>;
+}
+
+/** The problems of some objects, as `skep status` reports them; nothing if they have none. */
+export function Problems({ of }: ProblemsProps) {
   const { data } = useQuery<Overview>(useMay()("inspect cluster") && "/cluster/overview");
-  const findings = data?.Problems.filter(({ Kind, Name }) => Kind === kind && Name === name);
+  const findings = useOutput(data?.Problems.filter(({ Kind, Name }) => of[Kind]?.includes(Name)));
+  if (!findings.length) return null;
   return (
-    <>
-      {findings?.map(({ Level, Message }) => (
-        <Notice key={Message} tone={getTone(Level)}>
-          {capitalize(Message)}
-        </Notice>
-      ))}
-    </>
+    <Card title="What is wrong">
+      <ul class="findings">
+        {findings.slice(0, MAX_PROBLEMS).map((finding, index) => (
+          <FindingItem key={index} finding={finding} />
+        ))}
+      </ul>
+      {findings.length > MAX_PROBLEMS && (
+        <footer>
+          The {MAX_PROBLEMS} most urgent of {findings.length}
+          <Link to="/?findings=all">Show all</Link>
+        </footer>
+      )}
+    </Card>
   );
 }

@@ -1,33 +1,34 @@
 import { useMemo } from "preact/hooks";
 import type { Paged } from "~/api/http";
-import type { UsageHistory } from "~/api/types";
 import { formatByteRate, formatBytes, formatCores } from "~/core/format";
-import { withQuery } from "~/core/url";
-import { useQuery } from "~/state/query";
+import { alignHistories } from "~/core/series";
+import type { Query } from "~/state/query";
 import type { Stats } from "~/state/summary";
 import { Chart } from "~/ui/Chart";
 import { Notice } from "~/ui/states";
+import { Graphs } from "./Graphs";
 
-type Metric = Exclude<keyof UsageHistory, "Start" | "StepSeconds">;
+interface Props {
+  stats: Query<Paged<Stats[keyof Stats]>>;
+  hasPeriods?: boolean;
+}
 
-/** The usage in the last hour, summed over the objects that match the filters. */
-export function LoadCharts({ kind, filters }: { kind: keyof Stats; filters: object }) {
-  const target = withQuery(`/cluster/stats/${kind}`, { filters, history: 3600, sort: "cpu" });
-  const { data, error } = useQuery<Paged<Stats[typeof kind]>>(target, { ignoresEvents: true });
-  const { times, sum } = useMemo(
-    () => alignHistories(data?.Items.flatMap((item) => item.History ?? []) ?? []),
-    [data],
-  );
+/** The resource usage of the objects of `useHistory`, added up. */
+export function LoadCharts({ stats: { data, error }, hasPeriods }: Props) {
+  const { times, sum } = useMemo(() => {
+    const histories = data?.Items.flatMap((item) => item.History ?? []) ?? [];
+    return alignHistories(histories, "MemoryBytes", Date.now() / 1000);
+  }, [data]);
   if (error && !data)
-    return <Notice tone="neutral">The load is not available: {error.message}</Notice>;
+    return <Notice tone="neutral">Statistics are not available: {error.message}</Notice>;
   const label = data && data.Total > data.Items.length ? `Busiest ${data.Items.length}` : "Used";
   return (
-    <div class="grid three">
+    <Graphs title="Resource usage" hasPeriods={hasPeriods}>
       <Chart
         title="CPU cores"
         times={times}
         format={formatCores}
-        minTop={1e7}
+        minTop={5e7}
         lines={[{ label, color: "blue", values: sum("NanoCPUs") }]}
       />
       <Chart
@@ -49,26 +50,6 @@ export function LoadCharts({ kind, filters }: { kind: keyof Stats; filters: obje
           { label: "Out", color: "amber", values: sum("TransmitBytesPerSecond") },
         ]}
       />
-    </div>
+    </Graphs>
   );
-}
-
-/** Return the times since the first sample. All histories of a response have the same steps. */
-function alignHistories(histories: UsageHistory[]) {
-  const { Start = "", StepSeconds = 0, MemoryBytes = [] } = histories[0] ?? {};
-  function sumStep(metric: Metric, step: number) {
-    const values = histories.flatMap((history) => history[metric][step] ?? []);
-    return values.length ? values.reduce((total, value) => total + value) : null;
-  }
-  const allSteps = [...MemoryBytes.keys()];
-  const steps = allSteps.slice(allSteps.find((step) => sumStep("MemoryBytes", step) !== null));
-  const times = steps.map((step) => Date.parse(Start) / 1000 + step * StepSeconds);
-  // The last step lasts until now, so even a single step draws a line.
-  const end = times
-    .slice(-1)
-    .map((start) => Math.min(Math.max(Date.now() / 1000, start + 1), start + StepSeconds));
-  return {
-    times: [...times, ...end],
-    sum: (metric: Metric) => [...steps, ...steps.slice(-1)].map((step) => sumStep(metric, step)),
-  };
 }

@@ -1,14 +1,11 @@
-import type { FieldChange, RevisionDiff } from "~/api/types";
+import type { RevisionDiff } from "~/api/types";
 import { withQuery } from "~/core/url";
 import { useQuery } from "~/state/query";
 import { useParams } from "~/state/router";
-import { Badge } from "~/ui/Badge";
 import { Select } from "~/ui/filters";
 import { Card } from "~/ui/layout";
 import { Empty, Loaded } from "~/ui/states";
-
-/** It repeats the change of the image. */
-const IMAGE_LABEL = "Labels.com.docker.stack.image";
+import { ChangeList } from "./ChangeList";
 
 interface Props {
   /** The path of a stack or service. */
@@ -42,34 +39,10 @@ export function RevisionChanges({ base, numbers }: Props) {
               title={From ? "No service differs" : "No earlier revision to compare"}
             />
           ) : (
-            Changes.map(({ Name, Action, Fields }) => (
-              <div key={Name} class="diff">
-                <p class="row">
-                  <strong>{Name}</strong>
-                  <Badge state={`${Action}d`} />
-                </p>
-                {Fields.filter(({ Path }) => Path !== IMAGE_LABEL || Fields.length === 1).map(
-                  (field) => (
-                    <Field key={field.Path} change={field} />
-                  ),
-                )}
-              </div>
-            ))
+            <ChangeList changes={Changes} />
           )
         }
       </Loaded>
     </Card>
-  );
-}
-
-function Field({ change: { Path, Old, New } }: { change: FieldChange }) {
-  return (
-    <dl>
-      <dt title={Path}>{Path.replace(/^TaskTemplate\.(ContainerSpec\.(?!Labels))?/, "")}</dt>
-      <dd>
-        {Old !== null && <del>{Old}</del>}
-        {New !== null && <ins>{New}</ins>}
-      </dd>
-    </dl>
   );
 }

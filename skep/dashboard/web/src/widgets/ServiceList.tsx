@@ -1,5 +1,5 @@
-import type { ServiceSummary } from "~/api/types";
-import { formatBytes, formatCores, formatImage } from "~/core/format";
+import type { JobSummary, ResourceUsage, ServiceSummary } from "~/api/types";
+import { type Format, formatBytes, formatCores, formatImage, formatNumber } from "~/core/format";
 import { isActive } from "~/core/rollout";
 import { path } from "~/core/url";
 import { useMay } from "~/state/context";
@@ -12,10 +12,13 @@ import { TaskMeter } from "~/ui/Meter";
 import { Empty } from "~/ui/states";
 import { PagedTable } from "~/ui/Table";
 import { RelativeTime } from "~/ui/Time";
+import { listTrafficColumns } from "./traffic";
 
 export function ServiceList({ title, stack }: { title: string; stack?: string }) {
   const list = useList("services", { stack });
   const getStats = useUsage("services", list);
+  const formatUsage = (row: ServiceSummary, format: Format, metric: keyof ResourceUsage) =>
+    row.RunningTasks > 0 && format(getStats(row)?.Usage?.[metric]);
   const command =
     useMay()("create service") && !stack && "docker service create --name web -p 8080:80 nginx";
   return (
@@ -26,7 +29,16 @@ export function ServiceList({ title, stack }: { title: string; stack?: string })
         columns={[
           { title: "Service", cell: (row) => <ObjectLink kind="service" name={row.Name} /> },
           { title: "State", cell: (row) => <ServiceBadge service={row} /> },
-          { title: "Tasks", cell: (row) => <TaskMeter of={row} /> },
+          {
+            title: "Tasks",
+            cell: (row) => (row.Job ? <NextRun job={row.Job} /> : <TaskMeter of={row} />),
+          },
+          ...listTrafficColumns(list.data?.Items, (row) => getStats(row)?.Traffic),
+          {
+            title: "Restarts",
+            kind: "number",
+            cell: (row) => !row.Job && formatNumber(row.Restarts),
+          },
           {
             title: "Image",
             cell: (row) => <code title={row.Image}>{formatImage(row.Image)}</code>,
@@ -34,17 +46,31 @@ export function ServiceList({ title, stack }: { title: string; stack?: string })
           {
             title: "Cores",
             kind: "number",
-            cell: (row) => formatCores(getStats(row)?.Usage?.NanoCPUs),
+            cell: (row) => formatUsage(row, formatCores, "NanoCPUs"),
           },
           {
             title: "Memory",
             kind: "number",
-            cell: (row) => formatBytes(getStats(row)?.Usage?.MemoryBytes),
+            cell: (row) => formatUsage(row, formatBytes, "MemoryBytes"),
           },
           { title: "Updated", cell: (row) => <RelativeTime time={row.UpdatedAt} /> },
         ]}
       />
     </Card>
+  );
+}
+
+function NextRun({ job: { NextRunAt } }: { job: JobSummary }) {
+  return (
+    <span class="muted">
+      {NextRunAt ? (
+        <>
+          next run <RelativeTime time={NextRunAt} />
+        </>
+      ) : (
+        "job"
+      )}
+    </span>
   );
 }
 
@@ -57,7 +83,9 @@ export function ServiceBadge({ service }: { service: ServiceSummary }) {
   );
 }
 
-function getState({ UpdateState, RolloutState, Mode, RunningTasks, DesiredTasks }: ServiceSummary) {
+function getState(service: ServiceSummary) {
+  const { UpdateState, RolloutState, Mode, RunningTasks, DesiredTasks, Job } = service;
+  if (Job) return Job.State || (Job.NextRunAt ? "scheduled" : "idle job");
   // An aborted rollout leaves the update at `rollback_paused`, although nothing is left to do.
   if (UpdateState && !UpdateState.endsWith("completed") && !RolloutState) return UpdateState;
   if (Mode.endsWith("job")) return RunningTasks ? "running" : "idle job";

@@ -1,10 +1,10 @@
 import { useState } from "preact/hooks";
 import type { TaskSummary } from "~/api/types";
 import { formatImage } from "~/core/format";
-import { path } from "~/core/url";
+import { getLogPage, path } from "~/core/url";
 import { useMay } from "~/state/context";
 import { useParams } from "~/state/router";
-import { useList } from "~/state/summary";
+import { useList, useUsage } from "~/state/summary";
 import { Badge } from "~/ui/Badge";
 import { SearchBox, Segments } from "~/ui/filters";
 import { Icon } from "~/ui/Icon";
@@ -13,6 +13,7 @@ import { Card } from "~/ui/layout";
 import { Empty } from "~/ui/states";
 import { PagedTable } from "~/ui/Table";
 import { RelativeTime } from "~/ui/Time";
+import { listTrafficColumns } from "./traffic";
 
 const STATES: [string, string][] = [
   ["current", "Current"],
@@ -24,13 +25,15 @@ interface Props {
   title?: string;
   /** Start with the ended tasks too, whose errors say why nothing runs. */
   isDown?: boolean;
+  hasTraffic?: boolean;
   filters: { service?: string; stack?: string; node?: string; secret?: string };
 }
 
-export function TaskList({ title = "Tasks", isDown, filters }: Props) {
+export function TaskList({ title = "Tasks", isDown, hasTraffic, filters }: Props) {
   const [firstState] = useState(isDown ? "all" : "current");
   const { state = firstState } = useParams();
   const list = useList("tasks", { ...filters, state });
+  const getStats = useUsage("tasks", hasTraffic ? list : {});
   const may = useMay();
   const tools = (
     <>
@@ -61,13 +64,20 @@ export function TaskList({ title = "Tasks", isDown, filters }: Props) {
             title: "Image",
             cell: (task) => <code title={task.Image}>{formatImage(task.Image)}</code>,
           },
+          ...listTrafficColumns(list.data?.Items, (task) => getStats(task)?.Traffic),
           { title: "Since", cell: (task) => <RelativeTime time={task.Since} /> },
           { title: "Reason", kind: "text", cell: getReason },
-          may("exec container") && {
+          (may("exec container") || may("logs service")) && {
             title: "Actions",
             kind: "actions",
-            cell: (task) =>
-              hasProcess(task) && may("exec container", task.Stack) && <TerminalLink task={task} />,
+            cell: (task) => (
+              <>
+                {task.NodeID && may("logs service", task.Stack) && <LogLink task={task} />}
+                {hasProcess(task) && may("exec container", task.Stack) && (
+                  <TerminalLink task={task} />
+                )}
+              </>
+            ),
           },
         ]}
       />
@@ -96,6 +106,14 @@ function TaskName({ task }: { task: TaskSummary }) {
       <ObjectLink kind="task" name={name} id={task.ID} />{" "}
       {task.Side && <small class={`side ${task.Side}`}>{task.Side}</small>}
     </>
+  );
+}
+
+function LogLink({ task }: { task: TaskSummary }) {
+  return (
+    <Link to={getLogPage(task.Service, task.ID)} class="icon-link" label={`Log of ${task.Name}`}>
+      <Icon name="log" />
+    </Link>
   );
 }
 

@@ -294,3 +294,14 @@ async def test_job_has_its_schedule_in_words_and_its_runs_newest_first(api: ApiH
     tasks = (await api.app.get("/cluster/summary/tasks?service=job&sort=newest"))["Items"]
     assert [(task["Run"], task["ExitCode"]) for task in tasks] == [(run, 3), (run - 1, 0)]
     assert (await list_column(api, "services?ref=job", "Job"))[0]["State"] == "failed"
+
+
+async def test_single_service_has_its_update_policy_with_the_defaults(api: ApiHarness) -> None:
+    [policy] = await list_column(api, "services?ref=shop_web", "UpdatePolicy")
+
+    assert [policy[key] for key in ("Parallelism", "Order", "FailureAction")] == [
+        1,
+        "stop-first",
+        "pause",
+    ]
+    assert await list_column(api, "services", "UpdatePolicy") == [None, None]

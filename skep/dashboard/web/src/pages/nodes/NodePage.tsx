@@ -3,6 +3,7 @@ import { capitalize, formatBytes, formatCores, formatCount } from "~/core/format
 import { path } from "~/core/url";
 import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
+import { useHistory } from "~/state/history";
 import { useQuery } from "~/state/query";
 import { Badge } from "~/ui/Badge";
 import { ObjectLink } from "~/ui/Link";
@@ -14,7 +15,9 @@ import { Problems } from "~/widgets/Findings";
 import { LoadCharts } from "~/widgets/LoadCharts";
 import { ObjectPage } from "~/widgets/ObjectPage";
 import { TaskList } from "~/widgets/TaskList";
+import { VolumesCard } from "~/widgets/volumes";
 import { NodeActions } from "./actions";
+import { NodeHealth } from "./NodeHealth";
 import { getRole, NodeBadges } from "./NodesPage";
 
 export function NodePage({ name }: { name: string }) {
@@ -28,6 +31,8 @@ export function NodePage({ name }: { name: string }) {
 
 function NodeView({ node }: { node: NodeSummary }) {
   const may = useMay();
+  const stats = useHistory("nodes", { id: [node.ID] });
+  const own = stats.data?.Items[0];
   return (
     <>
       <PageHeader
@@ -38,11 +43,13 @@ function NodeView({ node }: { node: NodeSummary }) {
       >
         {may("update node") && <NodeActions node={node} />}
       </PageHeader>
-      <Problems kind="node" name={node.Name} />
+      <Problems of={{ node: [node.Name] }} />
       {node.Availability === "drain" && may("inspect node", "") && <Drain node={node} />}
-      <LoadCharts kind="nodes" filters={{ id: [node.ID] }} />
+      {own && <NodeHealth node={node} stats={own} />}
       <TaskList filters={{ node: node.ID }} />
+      <VolumesCard filters={{ node: [node.Name] }} />
       <Machine node={node} />
+      <LoadCharts stats={stats} />
     </>
   );
 }

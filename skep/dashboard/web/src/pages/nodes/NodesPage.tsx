@@ -24,13 +24,13 @@ export function NodesPage() {
   const renderUsage = (resource: keyof ResourceAmount) => (node: NodeSummary) => {
     const { Usage, Capacity } = getStats(node) ?? {};
     if (!Usage || !Capacity?.[resource]) return NONE;
-    return (
-      <span class="meter">
-        <UsageBar used={Usage[resource]} capacity={Capacity[resource]} />
-        {Math.round((100 * Usage[resource]) / Capacity[resource])}%
-      </span>
-    );
+    return <UsageMeter used={Usage[resource]} capacity={Capacity[resource]} />;
   };
+  function renderDisk(node: NodeSummary) {
+    const disk = getStats(node)?.Disk;
+    if (!disk) return NONE;
+    return <UsageMeter used={disk.TotalBytes - disk.FreeBytes} capacity={disk.TotalBytes} />;
+  }
   const tools = (
     <>
       <Segments label="State" param="state" options={STATES} current={state} />
@@ -52,6 +52,7 @@ export function NodesPage() {
             { title: "State", cell: (node) => <NodeBadges node={node} /> },
             { title: "Role", cell: getRole },
             { title: "Tasks", kind: "number", cell: (node) => formatNumber(node.RunningTasks) },
+            { title: "Disk", cell: renderDisk },
             { title: "CPU", cell: renderUsage("NanoCPUs") },
             { title: "Memory", cell: renderUsage("MemoryBytes") },
             { title: "Address", cell: (node) => <code>{node.Address}</code> },
@@ -60,6 +61,15 @@ export function NodesPage() {
         />
       </Card>
     </>
+  );
+}
+
+function UsageMeter({ used, capacity }: { used: number; capacity: number }) {
+  return (
+    <span class="meter">
+      <UsageBar used={used} capacity={capacity} />
+      {Math.round((100 * used) / capacity)}%
+    </span>
   );
 }
 

@@ -5,7 +5,7 @@ import { updateSpec } from "~/api/update";
 import { sh } from "~/core/shell";
 import { path } from "~/core/url";
 import { ActionButton, ActionDialog } from "~/ui/actions";
-import { DrainPlanView } from "./DrainPlan";
+import { DrainPlanView, useDrainPlan } from "./DrainPlan";
 
 export function NodeActions({ node }: { node: NodeSummary }) {
   return (
@@ -45,16 +45,22 @@ function ActivateDialog({ node: { ID, Name } }: { node: NodeSummary }) {
 function DrainDialog({ node: { ID, Name } }: { node: NodeSummary }) {
   const [minutes, setMinutes] = useState("5");
   const deadlineNs = Math.round(Number(minutes) * 60e9);
+  const plan = useDrainPlan(ID, deadlineNs);
   return (
     <ActionDialog
       title={`Drain ${Name}?`}
       command={sh`skep node drain ${Name} --deadline ${minutes}m`}
       confirm="Drain"
       isDangerous
+      isWide
+      isBlocked={!plan.data && !plan.error}
       run={() => post(path`/nodes/${ID}/drain`, { Deadline: deadlineNs })}
       done={`Draining ${Name}`}
     >
-      <p>Its tasks move to other nodes. Tasks that are left at the deadline are stopped.</p>
+      <p>
+        The node gets no new tasks, and its tasks leave as shown below. Any that are left at the
+        deadline are stopped.
+      </p>
       <label class="field">
         Deadline in minutes
         <input
@@ -65,7 +71,7 @@ function DrainDialog({ node: { ID, Name } }: { node: NodeSummary }) {
           onInput={(event) => setMinutes(event.currentTarget.value)}
         />
       </label>
-      <DrainPlanView nodeId={ID} deadlineNs={deadlineNs} />
+      <DrainPlanView query={plan} />
     </ActionDialog>
   );
 }

@@ -9,14 +9,17 @@ import { setParams, useParams } from "~/state/router";
 import { Badge } from "~/ui/Badge";
 import { Card, PageHeader } from "~/ui/layout";
 import { Empty, Loaded } from "~/ui/states";
-import { FindingItem, isAboutRollout } from "~/widgets/Findings";
+import { FindingItem, isAboutRollout, useOutput } from "~/widgets/Findings";
+import { BusiestServices } from "./BusiestServices";
 import { Certificates, Managers, Totals } from "./cluster";
+import { RecentFailures } from "./RecentFailures";
 
 const SHORT_LIST = 5;
 
 export function OverviewPage() {
   useEvents();
   const overview = useQuery<Overview>("/cluster/overview");
+  const problems = useOutput(overview.data?.Problems);
   const summary = useQuery<ClusterSummary>("/cluster/summary");
   const { error = 0, warning = 0, waiting = 0, progress = 0 } = overview.data?.Counts ?? {};
   const badges = overview.data && (
@@ -29,12 +32,11 @@ export function OverviewPage() {
   return (
     <>
       <PageHeader title="Overview" badge={badges} />
-      <Loaded query={summary}>{(totals) => <Totals totals={totals} />}</Loaded>
       <div class="grid two">
         <Card title="What is wrong">
           <Loaded query={overview}>
-            {({ Problems }) => (
-              <FindingList findings={Problems} total={error + warning}>
+            {() => (
+              <FindingList findings={problems} total={error + warning}>
                 <Empty icon="good" title="Nothing is wrong">
                   Failing tasks, lost nodes and expiring secrets appear here.
                 </Empty>
@@ -53,6 +55,13 @@ export function OverviewPage() {
             )}
           </Loaded>
         </Card>
+      </div>
+      <div class="grid shared">
+        <BusiestServices />
+        <RecentFailures />
+      </div>
+      <Loaded query={summary}>{(totals) => <Totals totals={totals} />}</Loaded>
+      <div class="grid two">
         <Managers />
         <Certificates summary={summary} />
       </div>

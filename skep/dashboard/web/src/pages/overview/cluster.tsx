@@ -1,26 +1,27 @@
 /** The overview's capacity, quorum and certificates. */
 
 import type { ClusterStatus, ClusterSummary, ManagerReport } from "~/api/types";
-import { formatBytes, formatCores, formatCount, formatNumber, NONE } from "~/core/format";
+import { formatCount, formatNumber, NONE } from "~/core/format";
 import { useClusterStatus } from "~/state/context";
 import type { Query } from "~/state/query";
 import { Badge } from "~/ui/Badge";
 import { ObjectLink } from "~/ui/Link";
 import { Card } from "~/ui/layout";
-import { HealthBar, Tile, UsageBar } from "~/ui/Meter";
+import { HealthBar, Tile } from "~/ui/Meter";
 import { Empty, Loaded } from "~/ui/states";
 import { Table } from "~/ui/Table";
 import { Expiry } from "~/ui/Time";
+import { UsageTiles } from "~/widgets/UsageTiles";
 
 export function Totals({ totals }: { totals: ClusterSummary }) {
-  const { Nodes, ReadyNodes, RunningTasks, DesiredTasks, Usage, Capacity, Reservation } = totals;
+  const { Nodes, ReadyNodes, RunningTasks, DesiredTasks, UnavailableNodes } = totals;
   return (
     <div class="grid tiles">
       <Tile
         label="Nodes"
         value={formatNumber(ReadyNodes)}
         unit={`of ${formatNumber(Nodes)} ready`}
-        note={`${formatNumber(totals.UnavailableNodes)} drained or paused`}
+        note={UnavailableNodes > 0 && `${formatNumber(UnavailableNodes)} drained or paused`}
       >
         <HealthBar up={ReadyNodes} wanted={Nodes} />
       </Tile>
@@ -32,22 +33,7 @@ export function Totals({ totals }: { totals: ClusterSummary }) {
       >
         <HealthBar up={RunningTasks} wanted={DesiredTasks} />
       </Tile>
-      <Tile
-        label="CPU"
-        value={formatCores(Usage?.NanoCPUs)}
-        unit={`of ${formatCores(Capacity.NanoCPUs)} cores`}
-        note={`${formatCores(Reservation.NanoCPUs)} reserved`}
-      >
-        <UsageBar used={Usage?.NanoCPUs} capacity={Capacity.NanoCPUs} />
-      </Tile>
-      <Tile
-        label="Memory"
-        value={formatBytes(Usage?.MemoryBytes)}
-        unit={`of ${formatBytes(Capacity.MemoryBytes)}`}
-        note={`${formatBytes(Reservation.MemoryBytes)} reserved`}
-      >
-        <UsageBar used={Usage?.MemoryBytes} capacity={Capacity.MemoryBytes} />
-      </Tile>
+      <UsageTiles of={totals} />
     </div>
   );
 }

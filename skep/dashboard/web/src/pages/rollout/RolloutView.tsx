@@ -14,6 +14,7 @@ import { RelativeTime } from "~/ui/Time";
 import { RolloutActions } from "./actions";
 import { Checks, Sides, TrafficCharts } from "./metrics";
 import { Steps } from "./Steps";
+import { TaskMessage } from "./TaskMessage";
 
 export function RolloutView({ service }: { service: ServiceSummary }) {
   const everyMs = isActive(service.RolloutState) ? 1000 : 3000;
@@ -27,9 +28,9 @@ export function RolloutView({ service }: { service: ServiceSummary }) {
           <TrafficCharts rollout={rollout} />
           <div class="grid two">
             <Sides rollout={rollout} />
-            <Checks checks={rollout.Checks} />
+            <Checks rollout={rollout} />
           </div>
-          <History rollout={rollout} />
+          <History rollout={rollout} stack={service.Stack} />
         </>
       )}
     </Loaded>
@@ -61,7 +62,7 @@ function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string })
       <header>
         <div class="row">
           <h2>
-            {capitalize(rollout.Strategy)} of revision {NewRevision}
+            {capitalize(rollout.Strategy)} of the service's revision {NewRevision}
           </h2>
           <Badge state={IsHalted && isActive(State) ? "halted" : State} />
           <small>
@@ -76,7 +77,9 @@ function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string })
       <div class="card-body column">
         <Steps rollout={rollout} />
         {State === "aborted" || IsHalted ? (
-          <Notice tone="bad">{message}</Notice>
+          <Notice tone="bad">
+            <TaskMessage stack={stack} message={message} hasLines />
+          </Notice>
         ) : (
           <p class="muted" role="status">
             {message}
@@ -94,7 +97,7 @@ function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string })
   );
 }
 
-function History({ rollout }: { rollout: RolloutStatus }) {
+function History({ rollout, stack }: { rollout: RolloutStatus; stack: string }) {
   const { data } = useQuery<RolloutResult[]>(path`/services/${rollout.Service}/rollouts`, {
     version: rollout.Since,
     ignoresEvents: true,
@@ -115,7 +118,11 @@ function History({ rollout }: { rollout: RolloutStatus }) {
             cell: (row) =>
               formatDuration((Date.parse(row.EndedAt) - Date.parse(row.StartedAt)) / 1000),
           },
-          { title: "Reason", kind: "text", cell: (row) => row.Reason },
+          {
+            title: "Reason",
+            kind: "text",
+            cell: (row) => <TaskMessage stack={stack} message={row.Reason} />,
+          },
         ]}
       />
     </Card>

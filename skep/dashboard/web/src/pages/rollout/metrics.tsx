@@ -18,6 +18,7 @@ import {
   formatWords,
   NONE,
 } from "~/core/format";
+import { isActive } from "~/core/rollout";
 import { path } from "~/core/url";
 import { useQuery } from "~/state/query";
 import { Badge, getTone } from "~/ui/Badge";
@@ -164,7 +165,13 @@ function describeTraffic({
   };
 }
 
-export function Checks({ checks }: { checks: RolloutCheck[] }) {
+export function Checks({ rollout }: { rollout: RolloutStatus }) {
+  // After the end, a check that has not decided never will.
+  const checks = rollout.Checks.map((check) =>
+    check.State === "pending" && !isActive(rollout.State)
+      ? { ...check, State: "undecided", Message: check.Message.replace(/ yet$/, "") }
+      : check,
+  );
   return (
     <Card title="Checks">
       {checks.length === 0 ? (

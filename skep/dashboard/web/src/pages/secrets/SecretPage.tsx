@@ -41,7 +41,7 @@ function Secret({ secret }: { secret: SecretSummary }) {
           </ActionButton>
         )}
       </PageHeader>
-      <Problems kind="secret" name={secret.Name} />
+      <Problems of={{ secret: [secret.Name] }} />
       <Rotation secret={secret} />
       <Versions secret={secret} mayUpdate={mayUpdate} />
       <TaskList title="Tasks and their versions" filters={{ secret: secret.Name }} />

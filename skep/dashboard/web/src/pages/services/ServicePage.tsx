@@ -1,24 +1,19 @@
-import type { Service, ServiceSummary } from "~/api/types";
-import { formatBytes, formatCores, formatCount, formatImage, formatWords } from "~/core/format";
+import type { ServiceSummary } from "~/api/types";
+import { formatCount, formatImage } from "~/core/format";
 import { sh } from "~/core/shell";
 import { path } from "~/core/url";
 import { RolloutView } from "~/pages/rollout/RolloutView";
 import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
-import { useQuery } from "~/state/query";
-import { ObjectLink } from "~/ui/Link";
-import { Card, Facts, Labels, PageHeader, Tabs } from "~/ui/layout";
-import { Loaded } from "~/ui/states";
-import { RelativeTime } from "~/ui/Time";
-import { Problems } from "~/widgets/Findings";
-import { LoadCharts } from "~/widgets/LoadCharts";
+import { PageHeader, Tabs } from "~/ui/layout";
 import { Logs } from "~/widgets/Logs";
 import { ObjectPage } from "~/widgets/ObjectPage";
+import { Requests } from "~/widgets/Requests";
 import { ServiceBadge } from "~/widgets/ServiceList";
-import { TaskList } from "~/widgets/TaskList";
 import { ServiceActions } from "./actions";
+import { JobOverview } from "./JobOverview";
+import { ServiceOverview } from "./ServiceOverview";
 import { ServiceRevisions } from "./ServiceRevisions";
-import { ServiceVolumesCard } from "./ServiceVolumes";
 
 export function ServicePage({ name, tab }: { name: string; tab: string }) {
   useEvents({ service: [name] });
@@ -30,20 +25,17 @@ export function ServicePage({ name, tab }: { name: string; tab: string }) {
 }
 
 function ServiceView({ service, tab }: { service: ServiceSummary; tab: string }) {
-  const { ID, Name, Stack, RunningTasks, DesiredTasks } = service;
+  const { Name, Stack, RunningTasks, DesiredTasks, Job } = service;
   const may = useMay();
   const base = path`/services/${Name}`;
-  const tasks = (
-    <>
-      <Problems kind="service" name={Name} />
-      <LoadCharts kind="services" filters={{ id: [ID] }} />
-      {may("list task", Stack) && (
-        <TaskList filters={{ service: ID }} isDown={RunningTasks === 0} />
-      )}
-      <ServiceVolumesCard serviceId={ID} />
-      <Settings service={service} />
-    </>
+  const overview = Job ? (
+    <JobOverview service={service} job={Job} />
+  ) : (
+    <ServiceOverview service={service} />
   );
+  const summary = Job
+    ? "job"
+    : `${formatCount(RunningTasks, "task")} running, ${DesiredTasks} wanted`;
   const logs = (
     <Logs
       source={`${base}/log-lines`}
@@ -64,7 +56,8 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
             : [["Services", "/services"]]
         }
         badge={<ServiceBadge service={service} />}
-        subtitle={`${formatImage(service.Image)} · ${formatCount(RunningTasks, "task")} running, ${DesiredTasks} wanted`}
+        subtitle={`${formatImage(service.Image)} · ${summary}`}
+        addresses={service.Addresses}
       >
         {may("control service", Stack) && <ServiceActions service={service} />}
       </PageHeader>
@@ -72,7 +65,13 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
         base={base}
         current={tab}
         tabs={[
-          { name: "", label: "Tasks", content: tasks },
+          { name: "", label: "Overview", content: overview },
+          {
+            name: "requests",
+            label: "Requests",
+            content: <Requests kind="service" name={Name} />,
+            isHidden: !service.IsHttp || !may("logs service", Stack),
+          },
           {
             name: "rollout",
             label: "Rollout",
@@ -89,55 +88,4 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
       />
     </>
   );
-}
-
-function Settings({ service }: { service: ServiceSummary }) {
-  // A task's event changes no setting, so only a new version of the service is requested at once.
-  const query = useQuery<Service>(path`/services/${service.ID}`, {
-    version: service.UpdatedAt,
-    ignoresEvents: true,
-  });
-  const secretKind = useMay()("inspect secret", service.Stack) ? "secret" : "";
-  return (
-    <Card title="Settings">
-      <Loaded query={query}>
-        {({ Spec, Endpoint, JobStatus }) => {
-          const { ContainerSpec, Resources, Placement } = Spec.TaskTemplate;
-          const ports = Endpoint.Ports?.map(
-            (port) => `${port.PublishedPort ?? "any"} → ${port.TargetPort}/${port.Protocol}`,
-          );
-          const secrets = ContainerSpec?.Secrets?.map(({ SecretName }, index) => (
-            <div key={index}>
-              <ObjectLink kind={secretKind} name={SecretName} />
-            </div>
-          ));
-          const facts = {
-            Mode: formatWords(service.Mode),
-            "Next run": JobStatus?.NextExecution && <RelativeTime time={JobStatus.NextExecution} />,
-            Image: <code>{service.Image}</code>,
-            Ports: ports?.join(", "),
-            Secrets: secrets,
-            Reserved: formatResources(Resources?.Reservations),
-            Limit: formatResources(Resources?.Limits),
-            Constraints: Placement?.Constraints?.join(", "),
-          };
-          return (
-            <>
-              <Facts facts={facts} />
-              <Labels labels={Spec.Labels} />
-            </>
-          );
-        }}
-      </Loaded>
-    </Card>
-  );
-}
-
-function formatResources(amount?: { NanoCPUs?: number; MemoryBytes?: number } | null): string {
-  const { NanoCPUs, MemoryBytes } = amount ?? {};
-  const parts = [
-    NanoCPUs && `${formatCores(NanoCPUs)} cores`,
-    MemoryBytes && formatBytes(MemoryBytes),
-  ];
-  return parts.filter(Boolean).join(", ");
 }

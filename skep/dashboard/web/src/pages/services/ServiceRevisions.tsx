@@ -66,7 +66,6 @@ export function ServiceRevisions({ service }: { service: ServiceSummary }) {
                       <RollBackService
                         service={service}
                         revision={row.Number}
-                        image={getImage(row)}
                         wasAborted={wasAborted(row)}
                       />
                     ),

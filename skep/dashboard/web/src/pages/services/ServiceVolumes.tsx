@@ -1,9 +1,11 @@
-import type { ServiceVolume, ServiceVolumes } from "~/api/types";
+import type { ServiceSummary, ServiceVolume, ServiceVolumes } from "~/api/types";
+import { formatBytes } from "~/core/format";
 import { path } from "~/core/url";
 import { useQuery } from "~/state/query";
 import { Card } from "~/ui/layout";
 import { Table } from "~/ui/Table";
 import { Hazards } from "~/widgets/Hazards";
+import { Backup, useVolumes } from "~/widgets/volumes";
 
 const PLACEMENTS: Record<string, string> = {
   home: "not chosen yet",
@@ -12,11 +14,13 @@ const PLACEMENTS: Record<string, string> = {
   none: "none",
 };
 
-/** A service's named volumes, their homes and their hazards; nothing if it has no volume. */
-export function ServiceVolumesCard({ serviceId }: { serviceId: string }) {
-  const { data } = useQuery<ServiceVolumes>(path`/services/${serviceId}/volumes`, {
+/** A service's named volumes, with homes, backups and hazards; nothing if it has none. */
+export function ServiceVolumesCard({ service }: { service: ServiceSummary }) {
+  const { data } = useQuery<ServiceVolumes>(path`/services/${service.ID}/volumes`, {
     ignoresEvents: true,
   });
+  const listing = useVolumes(Boolean(data?.Volumes.length) && { service: [service.Name] });
+  const findListed = ({ Name }: ServiceVolume) => listing?.Items.find((row) => row.Name === Name);
   if (!data?.Volumes.length) return null;
   return (
     <>
@@ -32,7 +36,15 @@ export function ServiceVolumesCard({ serviceId }: { serviceId: string }) {
               cell: ({ Target, IsReadOnly }) => `${Target}${IsReadOnly ? " (read-only)" : ""}`,
             },
             { title: "Home", cell: ({ Home, Placement }) => Home || PLACEMENTS[Placement] },
-            { title: "Copies", kind: "text", cell: formatCopies },
+            { title: "Copies", cell: formatCopies },
+            { title: "Size", kind: "number", cell: (row) => formatBytes(findListed(row)?.Size) },
+            {
+              title: "Last backup",
+              cell(row) {
+                const volume = findListed(row);
+                return volume && <Backup volume={volume} />;
+              },
+            },
           ]}
         />
       </Card>

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { post } from "~/api/http";
-import type { Service, ServiceSummary } from "~/api/types";
+import type { JobRunResponse, Service, ServiceSummary } from "~/api/types";
 import { updateSpec } from "~/api/update";
 import { formatCount } from "~/core/format";
 import { isActive } from "~/core/rollout";
@@ -8,12 +8,19 @@ import { sh } from "~/core/shell";
 import { path } from "~/core/url";
 import { ActionButton, ActionDialog } from "~/ui/actions";
 import { Notice } from "~/ui/states";
+import { RollbackPlan, useRollbackPlan } from "~/widgets/RollbackPlan";
 
 interface Props {
   service: ServiceSummary;
 }
 
 export function ServiceActions({ service }: Props) {
+  if (service.Job)
+    return (
+      <ActionButton label="Run now">
+        <RunDialog service={service} />
+      </ActionButton>
+    );
   return (
     <>
       {service.Mode === "replicated" && (
@@ -61,8 +68,27 @@ function ScaleDialog({ service: { ID, Name, DesiredTasks } }: Props) {
   );
 }
 
+function RunDialog({ service: { ID, Name } }: Props) {
+  async function run() {
+    const { MustWait } = await post<JobRunResponse>(path`/services/${ID}/job-run`);
+    if (MustWait) throw new Error(`the job ${Name} is still running: try again when it has ended`);
+    return {};
+  }
+  return (
+    <ActionDialog
+      title={`Run ${Name} now?`}
+      command={sh`skep run ${Name}`}
+      confirm="Run"
+      run={run}
+      done={`Started a run of ${Name}`}
+    >
+      <p>The job runs once. A schedule keeps its times.</p>
+    </ActionDialog>
+  );
+}
+
 function RestartDialog({ service }: Props) {
-  const isJob = service.Mode.endsWith("job");
+  const isJob = service.Mode.endsWith("job"); // a manager of release 0.3.0 has no `Job`
   const restart = () =>
     updateSpec<Service>(path`/services/${service.ID}`, ({ TaskTemplate }) => {
       TaskTemplate.ForceUpdate += 1;
@@ -88,29 +114,39 @@ function RestartDialog({ service }: Props) {
 
 interface RollbackProps extends Props {
   revision: number;
-  image: string;
   wasAborted: boolean;
 }
 
-export function RollBackService({ service, revision, image, wasAborted }: RollbackProps) {
+export function RollBackService(props: RollbackProps) {
   return (
     <ActionButton label="Roll back">
-      <ActionDialog
-        title={`Roll ${service.Name} back to revision ${revision}?`}
-        command={sh`skep service rollback ${service.Name} --to ${revision}`}
-        confirm="Roll back"
-        isDangerous
-        run={() => post(path`/services/${service.ID}/revisions/${revision}`)}
-        done={`Rolling ${service.Name} back`}
-      >
-        <p>
-          All tasks get that revision's spec, with <code>{image}</code>, without a canary. The
-          number of replicas and the labels stay.
-        </p>
-        {wasAborted && <Notice tone="warning">The rollout of this revision was aborted.</Notice>}
-        <RolloutWarning service={service} />
-      </ActionDialog>
+      <RollbackDialog {...props} />
     </ActionButton>
+  );
+}
+
+function RollbackDialog({ service, revision, wasAborted }: RollbackProps) {
+  const target = path`/services/${service.ID}/revisions/${revision}`;
+  const { plan, isBlocked } = useRollbackPlan(`${target}/plan`);
+  return (
+    <ActionDialog
+      title={`Roll ${service.Name} back to its revision ${revision}?`}
+      command={sh`skep service rollback ${service.Name} --to ${revision}`}
+      confirm="Roll back"
+      isDangerous
+      isWide
+      isBlocked={isBlocked}
+      run={() => post(target)}
+      done={`Rolling ${service.Name} back`}
+    >
+      <p>
+        All tasks get that revision's spec, without a canary. The number of replicas and the labels
+        stay.
+      </p>
+      {wasAborted && <Notice tone="warning">The rollout of this revision was aborted.</Notice>}
+      <RolloutWarning service={service} />
+      <RollbackPlan plan={plan} />
+    </ActionDialog>
   );
 }
 

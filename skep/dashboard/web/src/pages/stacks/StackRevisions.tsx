@@ -12,10 +12,14 @@ import { Empty, Loaded } from "~/ui/states";
 import { Table } from "~/ui/Table";
 import { RelativeTime } from "~/ui/Time";
 import { RevisionChanges } from "~/widgets/RevisionChanges";
+import { RollbackPlan, useRollbackPlan } from "~/widgets/RollbackPlan";
 
 /** A failed deploy keeps no specs. */
 const hasSpecs = ({ State }: StackHistoryEntry) =>
   ["deploying", "paused", "deployed"].includes(State);
+
+const listNotes = ({ Message, Summary, Reason, Watch, Errors }: StackHistoryEntry) =>
+  [...new Set([Message, Summary, Reason, Watch?.Reason, ...Errors])].filter(Boolean);
 
 export function StackRevisions({ stack }: { stack: string }) {
   const base = path`/stacks/${stack}`;
@@ -51,13 +55,16 @@ export function StackRevisions({ stack }: { stack: string }) {
                     ),
                 },
                 { title: "State", cell: (row) => <Badge state={row.State} /> },
+                revisions.some((row) => row.Watch) && {
+                  title: "Watch period",
+                  cell: ({ Watch }) => Watch && <Badge state={Watch.State} />,
+                },
                 { title: "Created", cell: (row) => <RelativeTime time={row.CreatedAt} /> },
                 { title: "Author", cell: (row) => row.Author },
                 {
                   title: "Summary",
                   kind: "text",
-                  cell: (row) =>
-                    [row.Summary, row.Reason, ...row.Errors].filter(Boolean).join("; "),
+                  cell: (row) => listNotes(row).join("; "),
                 },
                 mayRollBack && {
                   title: "Actions",
@@ -83,32 +90,41 @@ interface RollbackProps {
   deploy?: number;
 }
 
-export function RollBackStack({ stack, revision, deploy }: RollbackProps) {
+export function RollBackStack(props: RollbackProps) {
+  return (
+    <ActionButton label={props.revision ? "Roll back" : "Undo the deploy"}>
+      <RollbackDialog {...props} />
+    </ActionButton>
+  );
+}
+
+function RollbackDialog({ stack, revision, deploy }: RollbackProps) {
+  const target = path`/stacks/${stack}/rollback`;
+  const { plan, isBlocked } = useRollbackPlan(`${target}/plan`, { Revision: revision });
   async function run() {
     if (deploy) {
       const [newest] = await get<StackHistoryEntry[]>(path`/stacks/${stack}/revisions`);
       if (newest?.Number !== deploy || newest.EndedAt) throw new Error("that deploy has ended");
     }
-    return post(path`/stacks/${stack}/rollback`, { Revision: revision });
+    return post(target, { Revision: revision });
   }
   return (
-    <ActionButton label={revision ? "Roll back" : "Undo the deploy"}>
-      <ActionDialog
-        title={
-          revision ? `Roll ${stack} back to revision ${revision}?` : `Undo the deploy of ${stack}?`
-        }
-        command={sh`skep stack rollback ${stack}` + (revision ? ` --to ${revision}` : "")}
-        confirm="Roll back"
-        isDangerous
-        run={run}
-        done={`Rolling ${stack} back`}
-      >
-        <p>
-          The stack's services and configs return to their earlier state, without canaries. Services
-          that were added since are removed. Secrets go back if a deploy in progress has changed
-          them, or if the stack has the defaults 0.3.0.
-        </p>
-      </ActionDialog>
-    </ActionButton>
+    <ActionDialog
+      title={
+        revision
+          ? `Roll ${stack} back to its revision ${revision}?`
+          : `Undo the deploy of ${stack}?`
+      }
+      command={sh`skep stack rollback ${stack}` + (revision ? ` --to ${revision}` : "")}
+      confirm="Roll back"
+      isDangerous
+      isWide
+      isBlocked={isBlocked}
+      run={run}
+      done={`Rolling ${stack} back`}
+    >
+      <p>The stack returns to its earlier state, without canaries.</p>
+      <RollbackPlan plan={plan} />
+    </ActionDialog>
   );
 }

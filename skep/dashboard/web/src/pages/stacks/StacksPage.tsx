@@ -30,11 +30,19 @@ export function StacksPage() {
             { title: "Stack", cell: ({ Name }) => <ObjectLink kind="stack" name={Name} /> },
             {
               title: "State",
-              cell: ({ Revision }) => <Badge state={Revision?.State ?? "no history"} />,
+              cell: ({ Revision }) => (
+                <Badge
+                  state={
+                    Revision?.Watch?.State === "watching"
+                      ? "watching"
+                      : (Revision?.State ?? "no history")
+                  }
+                />
+              ),
             },
             { title: "Tasks", cell: (stack) => <TaskMeter of={stack} /> },
             { title: "Services", kind: "number", cell: ({ Services }) => formatNumber(Services) },
-            { title: "Revision", kind: "number", cell: ({ Revision }) => Revision?.Number },
+            { title: "Stack revision", kind: "number", cell: ({ Revision }) => Revision?.Number },
             {
               title: "Deployed",
               cell: ({ Revision }) => Revision && <RelativeTime time={Revision.CreatedAt} />,

@@ -1,9 +1,17 @@
 import type { TaskSummary } from "~/api/types";
-import { capitalize, formatImage } from "~/core/format";
+import {
+  capitalize,
+  formatImage,
+  formatMs,
+  formatPercent,
+  formatRate,
+  shortenDigests,
+} from "~/core/format";
 import { sh } from "~/core/shell";
 import { path } from "~/core/url";
 import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
+import { useHistory } from "~/state/history";
 import { ObjectLink } from "~/ui/Link";
 import { Card, Facts, PageHeader, Tabs } from "~/ui/layout";
 import { Notice } from "~/ui/states";
@@ -12,6 +20,7 @@ import { LoadCharts } from "~/widgets/LoadCharts";
 import { Logs } from "~/widgets/Logs";
 import { ObjectPage } from "~/widgets/ObjectPage";
 import { TaskBadge } from "~/widgets/TaskList";
+import { getErrorPercent } from "~/widgets/traffic";
 import { TerminalView } from "./TerminalView";
 
 export function TaskPage({ name, tab }: { name: string; tab: string }) {
@@ -27,11 +36,17 @@ function Task({ task, tab }: { task: TaskSummary; tab: string }) {
   useEvents({ service: [Service] });
   const may = useMay();
   const servicePath = path`/services/${Service}`;
+  const stats = useHistory("tasks", !tab && { service: [Service], id: [ID] });
+  const traffic = stats.data?.Items[0]?.Traffic;
   const facts = {
     ID: <code>{ID}</code>,
     Node: task.Node && <ObjectLink kind="node" name={task.Node} id={task.NodeID} />,
-    Image: <code>{task.Image}</code>,
+    Image: <code title={task.Image}>{shortenDigests(task.Image)}</code>,
     Side: task.Side,
+    Requests: traffic && formatRate(traffic.RequestsPerSecond),
+    Errors: traffic && formatPercent(getErrorPercent(traffic)),
+    "Latency p95": traffic && formatMs(traffic.LatencyP95Ms),
+    "Exit code": `${task.ExitCode ?? ""}`,
     "Desired state": task.DesiredState,
     Message: task.Message,
     Since: <RelativeTime time={task.Since} />,
@@ -41,7 +56,7 @@ function Task({ task, tab }: { task: TaskSummary; tab: string }) {
       <Card title="Details">
         <Facts facts={facts} />
       </Card>
-      <LoadCharts kind="tasks" filters={{ service: [Service], id: [ID] }} />
+      {stats.data?.Total !== 0 && <LoadCharts stats={stats} hasPeriods={false} />}
     </>
   );
   const logs = (

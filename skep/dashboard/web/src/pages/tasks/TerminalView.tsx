@@ -1,4 +1,4 @@
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { TaskSummary } from "~/api/types";
 import { capitalize } from "~/core/format";
 import { sh, splitWords } from "~/core/shell";
@@ -13,21 +13,28 @@ export function TerminalView({ task }: { task: TaskSummary }) {
   const [command, setCommand] = useState("sh");
   const [isRunning, setRunning] = useState(false);
   const [status, setStatus] = useState("");
+  const frame = useRef<HTMLDivElement>(null);
   const screen = useRef<HTMLDivElement>(null);
   const controller = useRef<AbortController>(null);
   const mayExec = useMay()("exec container", task.Stack);
+  const [module, setModule] = useState<typeof import("./terminal")>();
   useLayoutEffect(() => () => controller.current?.abort(), []);
+  // Loaded in advance, so that the terminal has the focus from the first key after the click.
+  useEffect(() => {
+    if (mayExec) import("./terminal").then(setModule, (error) => setStatus(`${error}.`));
+  }, [mayExec]);
 
   async function run(event: Event) {
     event.preventDefault();
+    if (!module) return;
     controller.current?.abort();
     controller.current = new AbortController();
     const { signal } = controller.current;
     setRunning(true);
     setStatus("Connecting…");
     try {
-      const { runInTerminal } = await import("./terminal");
-      const exitCode = await runInTerminal(
+      (frame.current as HTMLElement).hidden = false; // before the next render, for the focus
+      const exitCode = await module.runInTerminal(
         screen.current as HTMLElement,
         task.ID,
         splitWords(command),
@@ -61,7 +68,7 @@ export function TerminalView({ task }: { task: TaskSummary }) {
         value={command}
         onInput={(event) => setCommand(event.currentTarget.value)}
       />
-      <button type="submit" class="primary" disabled={isRunning}>
+      <button type="submit" class="primary" disabled={isRunning || !module}>
         Connect
       </button>
     </form>
@@ -75,7 +82,7 @@ export function TerminalView({ task }: { task: TaskSummary }) {
             title={form ? `Connect to run a command in ${task.Name}` : "This task does not run"}
           />
         )}
-        <div class="terminal-frame" hidden={!status}>
+        <div ref={frame} class="terminal-frame" hidden={!status}>
           <div ref={screen} />
         </div>
         <footer hidden={!status}>

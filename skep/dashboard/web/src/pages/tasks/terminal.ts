@@ -3,7 +3,7 @@
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 import { get, post } from "~/api/http";
-import { openStream } from "~/api/stream";
+import { openStream, type Stream } from "~/api/stream";
 import { path } from "~/core/url";
 import "./adopted-style";
 
@@ -24,6 +24,8 @@ export async function runInTerminal(
 ): Promise<number> {
   options.signal.throwIfAborted();
   const terminal = createTerminal(element, options.signal);
+  const input = bufferInput(terminal);
+  terminal.focus();
   const { Id } = await post<{ Id: string }>(path`/containers/${task}/exec`, {
     Cmd: command,
     Env: ["TERM=xterm-256color"],
@@ -34,7 +36,7 @@ export async function runInTerminal(
     AttachStderr: true,
   });
   options.signal.throwIfAborted();
-  await attach(terminal, path`/exec/${Id}`, options);
+  await attach(terminal, path`/exec/${Id}`, input, options);
   const exec = await get<{ Running: boolean; ExitCode: number }>(path`/exec/${Id}/json`);
   if (exec.Running) throw new Error("the connection was lost");
   return exec.ExitCode;
@@ -65,11 +67,32 @@ function createTerminal(element: HTMLElement, signal: AbortSignal): Terminal {
   return terminal;
 }
 
-function attach(terminal: Terminal, exec: string, { signal, onOpen }: Options): Promise<void> {
+/** Keep the keys that are typed before the stream opens. The result sends them, and all later ones. */
+function bufferInput(terminal: Terminal): (stream: Stream) => void {
+  const typed: string[] = [];
+  let send = (text: string): unknown => typed.push(text);
+  terminal.onData((text) => send(text));
+  return (stream) => {
+    send = (text) => {
+      const bytes = new TextEncoder().encode(text);
+      for (let start = 0; start < bytes.length; start += MAX_MESSAGE_BYTES) {
+        stream.send(bytes.subarray(start, start + MAX_MESSAGE_BYTES));
+      }
+    };
+    send(typed.join(""));
+  };
+}
+
+function attach(
+  terminal: Terminal,
+  exec: string,
+  connectInput: (stream: Stream) => void,
+  { signal, onOpen }: Options,
+): Promise<void> {
   return new Promise((resolve, reject) => {
     const stream = openStream(`${exec}/start`, {
       onOpen() {
-        terminal.focus();
+        connectInput(stream);
         onOpen();
       },
       onData: (data) => terminal.write(data),
@@ -83,12 +106,6 @@ function attach(terminal: Terminal, exec: string, { signal, onOpen }: Options): 
     const resizing = terminal.onResize(({ rows, cols }) =>
       post(`${exec}/resize?h=${rows}&w=${cols}`).catch(() => {}),
     );
-    terminal.onData((text) => {
-      const bytes = new TextEncoder().encode(text);
-      for (let start = 0; start < bytes.length; start += MAX_MESSAGE_BYTES) {
-        stream.send(bytes.subarray(start, start + MAX_MESSAGE_BYTES));
-      }
-    });
     signal.addEventListener("abort", stream.close);
   });
 }
