@@ -26,13 +26,14 @@ from skep.process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 FILE: Final = "overlay.journal"
-VERSION: Final = 1
+VERSION: Final = 2
+"""Version 2 may have guarded routes, which release 0.3.0 would serve without their guards."""
 _LENGTH_BYTES: Final = 4
 _MIN_COMPACTION_BYTES: Final = 64 * 1024
 
 
 class JournalHeader(Struct, frozen=True, kw_only=True):
-    """The first record. The journal is ignored if its version or node id does not match."""
+    """The first record. The journal is ignored if it is newer, or from another node."""
 
     version: int
     node_id: str
@@ -81,7 +82,7 @@ class OverlayJournal:
     def _read(self, node_id: str) -> OverlayUpdate | None:
         records = _split_records(self._path.read_bytes())
         header = msgspec.msgpack.decode(next(records, b""), type=JournalHeader)
-        if header != JournalHeader(version=VERSION, node_id=node_id):
+        if not 1 <= header.version <= VERSION or header.node_id != node_id:
             return None
         applied, decoder = AppliedUpdates(), msgspec.msgpack.Decoder(OverlayUpdate)
         applied.add(decoder.decode(next(records, b"")))

@@ -82,13 +82,19 @@ class AppliedUpdates:
 
 
 def remove_secrets(update: OverlayUpdate) -> OverlayUpdate:
-    """Return the update without encryption keys or PEM data. Certificates keep their names."""
+    """Return the update without encryption keys, PEM data or password hashes.
+
+    Certificates keep their names, and passwords their id, by which the proxy finds its own copy.
+    """
 
     def strip(_service_id: str, route: HttpRoute) -> HttpRoute:
         names = tuple(replace(certificate, pem=b"") for certificate in route.certificates)
-        return replace(route, certificates=names)
+        passwords = route.options.passwords and replace(route.options.passwords, hashes=())
+        return replace(
+            route, certificates=names, options=replace(route.options, passwords=passwords)
+        )
 
-    return replace(_map_https_routes(update, strip), keys=None)
+    return replace(_map_routes_with_secrets(update, strip), keys=None)
 
 
 def add_certificates(
@@ -107,16 +113,16 @@ def add_certificates(
             return replace(route, certificates=tuple(available[names] for names in required_names))
         return replace(route, certificates=(), hosts=())
 
-    return _map_https_routes(update, restore)
+    return _map_routes_with_secrets(update, restore)
 
 
-def _map_https_routes(
+def _map_routes_with_secrets(
     update: OverlayUpdate, convert: Callable[[str, HttpRoute], HttpRoute]
 ) -> OverlayUpdate:
     def convert_network(network: NetworkUpdate) -> NetworkUpdate:
         services = (
             replace(service, http=convert(service.id, service.http))
-            if service.http and service.http.certificates
+            if service.http and (service.http.certificates or service.http.options.passwords)
             else service
             for service in network.services
         )

@@ -35,6 +35,15 @@ REASONS: Final = {
     "client-left-early": "the client left during the response",
     "out-of-resources": "the gateway ran out of memory, sockets or ports",
     "gateway-ended": "the gateway ended the request",
+    "host-redirect": "redirected to another host name",
+    "address": "the client's address is not allowed",
+    "rate-limit": "the client has exceeded the rate limit",
+    "password": "the user name or password is missing or wrong",
+    "login-busy": "too many passwords were waiting to be checked",
+    "no-passwords": "the secret with the passwords is missing or unusable",
+    "maintenance": "the service is in maintenance",
+    "body-too-large": "the body exceeds the limit",
+    "length-required": "the body has no Content-Length, and is too long or too slow to measure",
 }
 """The sentence for each value of `txn.reason`."""
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
+HEADER_NAME_PATTERN: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}"
 MAX_PAGE_BYTES: Final = 24 * 1024
 """A maintenance page and its headers must fit into one of HAProxy's buffers."""
 MAX_RESPONSE_HEADER_BYTES: Final = 3500

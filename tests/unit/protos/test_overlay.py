@@ -10,6 +10,8 @@ from protos.skep.v1 import dispatcher_pb2
 from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.errors import Unsupported
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.gateway import HttpRoute
+from skep.api.types.http_options import HttpOptions
 from skep.api.types.overlay import (
     AttachmentAddresses,
     Member,
@@ -135,3 +137,29 @@ def test_a_network_of_a_newer_version_is_refused() -> None:
 
     with pytest.raises(Unsupported, match="upgrade it"):
         attachment_from_wire(newer)
+
+
+def test_node_that_cannot_read_a_guard_gets_neither_the_route_nor_its_ports() -> None:
+    other, limited, plain = (
+        PortConfig(Protocol="tcp", PublishedPort=published, TargetPort=target)
+        for published, target in ((2222, 22), (8080, 80), (8081, 81))
+    )
+    service = OverlayService(
+        id="s",
+        names=("web",),
+        ports=(other, limited, plain),
+        port_subnets={("tcp", 8080): ("10.0.0.0/8",)},
+        http=HttpRoute(port=80, extra_ports=(81,), options=HttpOptions(allowed_subnets=())),
+    )
+    update = OverlayUpdate(networks=(NetworkUpdate(network_id="n", services=(service,)),))
+
+    message = to_wire(update)
+
+    assert from_wire(message) == update
+    (sent,) = message.networks[0].services
+    assert (sent.http, [port.published for port in (*sent.ports, *sent.limited_ports)]) == (
+        b"",
+        [2222],
+    )
+    sent.guarded_http = b"unreadable"
+    assert from_wire(message).networks[0].services[0].ports == (other,)

@@ -27,6 +27,7 @@ from engine.gateway.core.haproxy.certificates import (
     compute_certificate_id,
 )
 from engine.gateway.core.haproxy.entries import MAPS, SAMPLE_RANGE, build_entries
+from engine.gateway.core.haproxy.options import action as options
 from engine.gateway.core.haproxy.rules import render_host_rules, render_route_port_rules
 from engine.gateway.core.haproxy.slots import FIRST_PORT, RouteSlot
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
@@ -121,6 +122,7 @@ def render_static_files(
         **counting.render_files(),
         trailers.FILE: trailers.SOURCE,
         cold_start.FILE: cold_start.SOURCE,
+        options.FILE: options.render_source(),
         CONFIG: _render_config(host, pool_size, has_default=bool(default_certificate)),
     }
     if default_certificate:
@@ -137,7 +139,9 @@ def render_slot_file(slot: RouteSlot) -> str:
     The file defines the slot's backends. Its state, map entries and crt-list lines are included as
     comments, from which the supervisor script extracts the map files and the crt-list.
     """
-    lines = [_STATE_PREFIX + msgspec.json.encode(slot).decode()]
+    # Release 0.3.0 would ignore a guard. It cannot read a list, so it deletes such a file.
+    state = (slot,) if slot.route and slot.route.http.options.has_guard else slot
+    lines = [_STATE_PREFIX + msgspec.json.encode(state).decode()]
     lines += [f"#{name} {key} {value}" for (name, key), value in build_entries(slot).items()]
     for certificate in slot.route.http.certificates if slot.route else ():
         if (certificate_id := compute_certificate_id(certificate)) in slot.certificates:
@@ -153,7 +157,8 @@ def render_slot_file(slot: RouteSlot) -> str:
 
 def parse_slot_file(text: str) -> RouteSlot:
     """Parse the slot's state from the first line of its file. Errors: msgspec.MsgspecError."""
-    return msgspec.json.decode(text.partition("\n")[0].removeprefix(_STATE_PREFIX), type=RouteSlot)
+    state = text.partition("\n")[0].removeprefix(_STATE_PREFIX)
+    return msgspec.json.decode(state.removeprefix("[").removesuffix("]"), type=RouteSlot)
 
 
 def _render_binds(host: HostCapabilities, name: str, ports: object, options: str = "") -> str:
@@ -207,6 +212,7 @@ tune.lua.bool-sample-conversion normal
 lua-load {trailers.FILE}
 lua-load {cold_start.FILE}
 lua-load {counting.LUA_FILE}
+lua-load {options.FILE}
 set-var proc.first_place rand({SAMPLE_RANGE - 1})
 
 {access_log.RING}
@@ -215,6 +221,7 @@ set-var proc.first_place rand({SAMPLE_RANGE - 1})
 backend none
 
 backend successor
+{options.SUCCESSOR_RULES}
 use-server %[fe_name]%[fc_http_major] if TRUE
 {_render_successor_servers()}
 

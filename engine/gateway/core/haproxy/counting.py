@@ -49,10 +49,12 @@ _LATENCIES: Final = "latencies.map"
 _LUA_SOURCE: Final = f"""\
 local counts = {{}}
 
-core.register_converters("count_unanswered", function(kind)
+function count_unanswered(kind)
     counts[kind] = (counts[kind] or 0) + 1
     return 1
-end)
+end
+
+core.register_converters("count_unanswered", count_unanswered)
 
 core.register_cli({{"{'", "'.join(TAKE_UNANSWERED.split())}"}}, "", function(applet)
     local taken = counts
@@ -103,7 +105,9 @@ http-after-response set-var(txn.failed) sc1_inc_gpc1 if {is_own} {{ status ge 50
 # Without a reason, a status below 500 is the 400 that HAProxy sends to a client that has left.
 http-after-response set-var-fmt(txn.own) %[status]/%[srv_name]/%[var(txn.reason)] \
     if {is_own} {{ status ge 500 }} || {is_own} {{ var(txn.reason) -m found }}
+# A Lua action that answers holds Lua's lock while these rules run, so it counts for itself.
 http-after-response set-var(txn.own) \
     var(txn.own),concat(/,txn.own_key),lua.count_unanswered,unset-var(txn.start) \
-    if {{ var(txn.own) -m found }} {{ {REQUEST_KEY},set-var(txn.own_key) -m found }}
+    if {{ var(txn.own) -m found }} !{{ var(txn.is_counted) -m found }} \
+    {{ {REQUEST_KEY},set-var(txn.own_key) -m found }}
 """

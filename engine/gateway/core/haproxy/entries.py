@@ -15,6 +15,7 @@ routes   https-port          `:PORT` for redirects, unless the port is 443
 hosts    NAME/PATH/          the plan for requests to this host and path prefix (see `paths.py`)
 proxies  SERIAL/DIGITS/HEX   1 if addresses with this prefix are trusted proxies
 balancers SUBNET             1 if connections from this subnet use the PROXY protocol
+options  DIGEST/NUMBER       a part of a service's options (see `options/encoding.py`)
 
 Each route occupies a slot (a port and its backends; see `slots.py`), and has a serial number that
 is never reused. A plan is a string that encodes everything the rules need to route a request, so
@@ -39,6 +40,7 @@ from engine.gateway.core.haproxy.backends import (
 )
 from engine.gateway.core.haproxy.certificates import compute_certificate_id
 from engine.gateway.core.haproxy.counts import NO_PERIOD
+from engine.gateway.core.haproxy.options.encoding import OPTIONS, build_option_entries, mark_plan
 from engine.gateway.core.haproxy.paths import encode_route_path
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
@@ -49,7 +51,7 @@ ROUTES: Final = "routes.map"
 HOSTS: Final = "hosts.map"
 PROXIES: Final = "proxies.map"
 BALANCERS: Final = "balancers.map"
-MAPS: Final = (ROUTES, HOSTS, PROXIES, BALANCERS)
+MAPS: Final = (ROUTES, HOSTS, PROXIES, BALANCERS, OPTIONS)
 DEFAULT_HOST_KEY: Final = "default-host"
 DEFAULT_CERTIFICATE_KEY: Final = "default-certificate"
 HTTPS_PORT_KEY: Final = "https-port"
@@ -125,15 +127,16 @@ def build_entries(slot: RouteSlot) -> dict[EntryKey, str]:
         for subnet in http.trusted_proxies
         for prefix in _iter_address_prefixes(subnet)
     }
+    entries |= {EntryKey(OPTIONS, key): part for key, part in build_option_entries(route).items()}
     entries |= _build_task_entries(slot, route) | _build_listener_entries(slot, route)
     if http.allows_plain_http:
         entries[EntryKey(ROUTES, f"{get_side_backends(slot, Side.STABLE)[0]}/plain")] = "1"
-    entries[EntryKey(ROUTES, serial)] = _encode_plan(slot, route, None)
+    entries[EntryKey(ROUTES, serial)] = mark_plan(_encode_plan(slot, route, None), route, None)
     for address in route.addresses:
         entries[EntryKey(ROUTES, f"{ip_address(address)}:{slot.port}")] = serial
     for rule in http.hosts:
         key = EntryKey(HOSTS, f"{rule.name}{encode_route_path(rule.path)}/")
-        entries[key] = _encode_plan(slot, route, rule)
+        entries[key] = mark_plan(_encode_plan(slot, route, rule), route, rule)
         if rule.path:
             entries[EntryKey(ROUTES, f"host/{rule.name}")] = "1"
         if http.acme_thumbprint:

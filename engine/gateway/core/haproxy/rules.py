@@ -33,6 +33,7 @@ from engine.gateway.core.haproxy.listeners import (
     render_balancer_rule,
     render_unknown_host_rules,
 )
+from engine.gateway.core.haproxy.options.action import RULES as OPTION_RULES
 from engine.gateway.core.haproxy.paths import render_path_rules
 from engine.gateway.core.haproxy.sticky import (
     IS_STICKY,
@@ -145,6 +146,7 @@ http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' 
 def _render_backend_rules(scheme: str, reject_action: str, reason: str) -> str:
     """Return the rules that select a backend. `reject_action` runs if there is no plan."""
     return rf"""
+{OPTION_RULES}
 {render_direct_client_rules(scheme)}
 # A connection that a task upgraded to HTTP/2 would be a tunnel past all rules.
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}

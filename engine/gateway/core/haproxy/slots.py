@@ -49,6 +49,7 @@ class RouteSlot(Struct, frozen=True, kw_only=True):
         # Keep the results of removed tasks as a default until a current task has been probed.
         tasks = old_results.keys() & route.tasks.keys()
         results = {task: old_results[task] for task in tasks} or old_results
+        route = _restore_passwords(route, self.route)
         return replace(self, route=route, certificates=certificates, speaks_http1=results)
 
     def with_probes(self, results: dict[str, bool]) -> RouteSlot:
@@ -56,6 +57,15 @@ class RouteSlot(Struct, frozen=True, kw_only=True):
         merged = self.speaks_http1 | results
         tasks = merged.keys() & self.route.tasks.keys() if self.route else ()
         return replace(self, speaks_http1={task: merged[task] for task in tasks})
+
+
+def _restore_passwords(route: ProxyRoute, old: ProxyRoute | None) -> ProxyRoute:
+    """Add the hashes to a route from the node's journal, which stores only their id."""
+    passwords, known = route.http.options.passwords, old and old.http.options.passwords
+    if passwords is None or passwords.hashes or not known or known.id != passwords.id:
+        return route
+    options = replace(route.http.options, passwords=known)
+    return replace(route, http=replace(route.http, options=options))
 
 
 class SlotPool:

@@ -24,6 +24,7 @@ from engine.gateway.core.haproxy.entries import (
     EntryKey,
     build_entries,
 )
+from engine.gateway.core.haproxy.options.encoding import OPTIONS
 from engine.gateway.core.haproxy.slots import RouteSlot
 
 SHOW_STATE: Final = (*(f"show map {name}" for name in MAPS), "show servers state")
@@ -143,15 +144,18 @@ class LoadedState:
 
     def _set_entries(self, desired: DesiredState, keys: Iterable[EntryKey]) -> list[str]:
         upserts, deletions = [], []
+        barrier: list[str] = []
         for key in keys:
             old, new = self.entries.get(key), desired.value(key)
             if new is None and old is not None:
                 del self.entries[key]
                 deletions.append(f"del map {key.map} {key.key}")
+                if key.map == OPTIONS:  # a request that has just read the old plan still needs them
+                    barrier = [BARRIER]
             elif new is not None and new != old:
                 self.entries[key] = new
                 upserts.append(f"{'add' if old is None else 'set'} map {key.map} {key.key} {new}")
-        return [*upserts, *reversed(deletions)]
+        return [*upserts, *barrier, *reversed(deletions)]
 
 
 def parse_state(responses: list[str], now_s: float) -> LoadedState:

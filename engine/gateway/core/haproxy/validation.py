@@ -9,6 +9,7 @@ from typing import Final
 
 from engine.gateway.core.route import ProxyRoute
 from skep.api.types.gateway import Split
+from skep.api.types.http_options import HEADER_NAME_PATTERN, HttpOptions
 
 MAX_MATCHES: Final = 2
 HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_][a-z0-9_.-]{0,252}")
@@ -16,6 +17,8 @@ _PATH = re.compile(r"(/[A-Za-z0-9._~@+=%/-]{0,1000})?")
 _ID = re.compile(r"[A-Za-z0-9_.-]{1,80}")
 _FIELD_NAME = re.compile(r"[!-~]{1,200}")
 _FIELD_VALUE = re.compile(r"[ -~]{0,1000}")
+_HEADER_NAME = re.compile(HEADER_NAME_PATTERN)
+_HEADER_VALUE = re.compile(r"[ -~]*")
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{0,200}")
 _ADDRESS = re.compile(r"[0-9A-Fa-f.:/]+")
 
@@ -39,6 +42,16 @@ def check_route(route: ProxyRoute) -> None:
         ip_network(subnet, strict=False)
     if http.split is not None:
         _check_split(http.split)
+    _check("host name", HOST_NAME, filter(None, (rule.redirect_to for rule in http.hosts)))
+    _check_options(http.options)
+
+
+def _check_options(options: HttpOptions) -> None:
+    page = options.maintenance
+    for subnet in (*(options.allowed_subnets or ()), *(page.allowed_subnets if page else ())):
+        ip_network(subnet, strict=False)
+    _check("header name", _HEADER_NAME, (name for name, _ in options.response_headers))
+    _check("header value", _HEADER_VALUE, (value for _, value in options.response_headers))
 
 
 def _check_split(split: Split) -> None:

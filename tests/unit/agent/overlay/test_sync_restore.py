@@ -13,6 +13,7 @@ from agent.core.overlay_updates import merge_updates
 from agent.overlay.sync import OverlaySync
 from skep.api.errors import Internal
 from skep.api.types.gateway import GatewayReport, HostCertificate, HostRule, HttpRoute
+from skep.api.types.http_options import HttpOptions, PasswordFile
 from skep.api.types.overlay import (
     Member,
     NetworkUpdate,
@@ -96,6 +97,18 @@ async def test_host_name_whose_certificate_is_lost_is_not_served_in_the_clear(tm
     await harness.overlays.restore()
 
     assert harness.plane.applied[0].services[0].http == HttpRoute(port=80)
+
+
+async def test_journal_keeps_a_guard_but_not_its_hashes(tmp_path):
+    passwords = PasswordFile(id="1", hashes=(("alice", "the hash"),))
+    web = replace(WEB, http=HttpRoute(port=80, options=HttpOptions(passwords=passwords)))
+    journal = OverlayJournal(tmp_path)
+
+    await journal.save(replace(FIRST, networks=(replace(FIRST.networks[0], services=(web,)),)), "n")
+
+    assert b"the hash" not in (tmp_path / FILE).read_bytes()
+    (restored,) = (await journal.load("n")).networks[0].services
+    assert restored.http.options.passwords == PasswordFile(id="1")
 
 
 async def test_state_is_discarded_after_a_reboot(tmp_path):

@@ -12,6 +12,8 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import compute_published_targets, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay, set_members
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.gateway import HttpRoute
+from skep.api.types.http_options import HttpOptions
 from skep.api.types.overlay import Member, OverlayService
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
@@ -42,13 +44,14 @@ async def env() -> AsyncIterator[OverlayEnv]:
     await daemon.kill()
 
 
-def host_targets(env: OverlayEnv) -> list[str]:
+def host_targets(env: OverlayEnv, route: HttpRoute | None = None) -> list[str]:
     """Return the host's targets for a published port whose tasks are all on other nodes."""
     service = OverlayService(
         id="s",
         names=("s",),
         ports=(PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=80),),
         targets={"t": 1},
+        http=route,
     )
     on_host, _ = compute_published_targets(env, env.networks.store.get("mesh"), [service])
     return sorted(on_host["tcp", 8080])
@@ -97,3 +100,10 @@ async def test_local_only_service_has_no_remote_targets(env: OverlayEnv) -> None
         for targets in compute_published_targets(env, env.networks.store.get("mesh"), [service])
     ] == [{}, {}]
     assert env.health.counts == {90: ("web", 0)}
+
+
+async def test_guarded_port_is_never_balanced_by_connection(env: OverlayEnv) -> None:
+    await open_ingress(env, "mesh", OWN)
+
+    assert host_targets(env, HttpRoute(port=80, options=HttpOptions(max_body_bytes=1))) != []
+    assert host_targets(env, HttpRoute(port=80, options=HttpOptions(allowed_subnets=()))) == []

@@ -1,0 +1,226 @@
+"""The HAProxy rules and Lua actions that apply a service's options to a request and its response.
+
+HAProxy goes on with the next rule if an action fails or its client leaves. The action therefore
+unsets `txn.plan` first, and restores it only for a request that it has answered or admitted. The
+rules that follow reject a request without a plan.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from engine.gateway.core.haproxy.options import clients, hashes, passwords
+from engine.gateway.core.haproxy.options.encoding import MARKER, OPTIONS
+
+FILE: Final = "options.lua"
+RULES: Final = f"""
+http-request lua.apply_options if {{ var(txn.plan) -m sub {MARKER} }}
+http-response lua.edit_response if {{ var(txn.edits_response) -m found }}
+"""
+"""They must run after the plan and the trust in forwarding headers are settled."""
+SUCCESSOR_RULES: Final = """\
+# The new worker applies the options again, so it needs the request as the client sent it.
+http-request set-path %[var(txn.full_path)] if { var(txn.full_path) -m found }
+http-request set-header authorization %[var(txn.credentials)] if { var(txn.credentials) -m found }\
+"""
+
+_DOCUMENTS: Final = rf"""
+local MAX_CACHED_DOCUMENTS = 10000
+local parts = Map.new("{OPTIONS}", Map._str)
+local documents, document_count = {{}}, 0
+local BYTES = {{}}
+for byte = 0, 255 do BYTES[string.format("%02x", byte)] = string.char(byte) end
+
+local function from_hex(text)
+    return (text:gsub("..", BYTES))
+end
+
+-- Returns the records by their first word, each as a list of fields; see `encoding.py`.
+local function parse_document(digest)
+    local text, number = "", 1
+    while text:sub(-5) ~= ",last" do
+        text, number = text .. assert(parts:lookup(digest .. "/" .. number)), number + 1
+    end
+    local options = {{accounts = {{}}}}
+    for word, rest in text:gmatch("(%l+)([^,]*)") do
+        local fields = {{}}
+        for field in rest:gmatch(":(%x*)") do fields[#fields + 1] = from_hex(field) end
+        options[word] = options[word] or {{}}
+        table.insert(options[word], fields)
+        if word == "user" then options.accounts[fields[1]] = {{hash = fields[2]}} end
+    end
+    return options
+end
+
+local function get_options(digest)
+    local options = documents[digest]
+    if not options then
+        options = parse_document(digest)
+        if document_count == MAX_CACHED_DOCUMENTS then documents, document_count = {{}}, 0 end
+        documents[digest], document_count = options, document_count + 1
+    end
+    return options
+end
+
+local function start_request(plan)
+    local digest, prefix, redirect = plan:match("{MARKER}(%x+):(%x*):(%x*)|")
+    return {{
+        plan = plan, options = get_options(digest), prefix = from_hex(prefix),
+        redirect = from_hex(redirect),
+    }}
+end
+"""
+
+_ACTIONS: Final = r"""
+local MAX_WAIT_US = 10000000
+local POLL_MS = 20
+local HALF_BUFFER = 16384
+
+-- waits: the answer is sent only if the request has waited for `MAX_WAIT_US`.
+local function answer(status, reason, text, headers, waits)
+    return {status = status, reason = reason, body = text, headers = headers or {}, waits = waits}
+end
+
+local function build_redirect(txn, host)
+    local is_tls = txn.f:fe_name() == "https"
+        or (txn.f:req_hdr("x-forwarded-proto", 1) or ""):lower() == "https"
+    local port = (txn.f:req_fhdr("host") or ""):match(":%d%d?%d?%d?%d?$") or ""
+    local location = (is_tls and "https://" or "http://") .. host .. port .. (txn.f:pathq() or "/")
+    return answer(308, "host-redirect", "", {location = location})
+end
+
+local function check_login(txn, request)
+    if not request.options.user then
+        return answer(503, "no-passwords", "the passwords of this service are missing\n")
+    end
+    request.user = request.user or authenticate(txn, request)
+    if request.user == nil then
+        return answer(429, "login-busy", "too many logins\n", {["retry-after"] = "10"}, true)
+    elseif not request.user then
+        local challenge = {["www-authenticate"] = 'Basic realm="restricted", charset="UTF-8"'}
+        return answer(401, "password", "a user name and a password are required\n", challenge)
+    end
+    request.check = nil  -- another request may have finished the same check
+end
+
+local function is_true(value)
+    return value == 1 or value == true
+end
+
+-- A body of unknown length can be measured only while all of it fits into the buffer.
+local function check_body(txn, limit)
+    local length = txn.f:req_fhdr("content-length", 1)
+    if tonumber(length or txn.f:req_body_len() or 0) > limit then
+        return answer(413, "body-too-large", "the body may have at most " .. limit .. " bytes\n")
+    end
+    local is_upgrade = txn.f:req_fhdr("upgrade") and not txn.f:req_fhdr("transfer-encoding")
+    if length or is_upgrade or is_true(txn.f:internal_htx_has_eom()) then return nil end
+    local has_room = (txn.f:req_body_len() or 0) <= HALF_BUFFER
+    return answer(411, "length-required", "send the body with Content-Length\n", nil, has_room)
+end
+
+-- Returns the gateway's own answer, or nil if a task gets the request.
+local function decide(txn, request)
+    local options = request.options
+    if request.redirect ~= "" then return build_redirect(txn, request.redirect) end
+    if options.restricted or options.rate or options.protected or options.exempt then
+        request.client = find_client(txn, options)
+    end
+    if options.restricted and not is_listed(request.client, options.allowed) then
+        return answer(403, "address", "your address is not allowed\n")
+    end
+    local delay_s = options.rate and not request.has_waited and take_token(options, request.client)
+    if delay_s and delay_s > 0 then
+        return answer(429, "rate-limit", "too many requests\n", {["retry-after"] = "" .. delay_s})
+    end
+    local refusal = options.protected and check_login(txn, request)
+    if refusal then return refusal end
+    if options.maintenance and not is_listed(request.client, options.exempt) then
+        local retry_after, content_type, page = table.unpack(options.maintenance[1])
+        local headers = {["retry-after"] = retry_after, ["content-type"] = content_type}
+        return answer(503, "maintenance", page, headers)
+    end
+    return options.body and check_body(txn, tonumber(options.body[1][1]))
+end
+
+local function send(txn, request, own)
+    local headers = {}
+    for _, header in ipairs(request.options.header or {}) do
+        headers[header[1]] = header[2] ~= "" and {header[2]} or nil
+    end
+    headers["content-type"], headers["cache-control"] = {"text/plain"}, {"no-store"}
+    for name, value in pairs(own.headers) do headers[name] = {value} end
+    local reply = txn:reply({status = own.status, headers = headers, body = own.body})
+    txn:set_var("txn.reason", own.reason)
+    txn:set_var("txn.plan", request.plan)
+    -- `done` runs the `http-after-response` rules. If one of them called Lua, it would deadlock.
+    txn:set_var("txn.is_counted", true)
+    count_unanswered(own.status .. "//" .. own.reason .. "/" .. request.plan:match("~.-~.-~(.-)~"))
+    txn:done(reply)
+end
+
+-- Removes as many segments as the prefix has. Routes ignore parameters, and empty and `.` segments.
+local function strip_prefix(path, prefix)
+    local position = 1
+    for _ in prefix:gmatch("[^/]+") do
+        local segment
+        repeat
+            segment, position = path:match("^/([^/;]*)[^/]*()", position)
+        until segment ~= "" and segment ~= "." and segment:lower() ~= "%2e"
+    end
+    return position > #path and "/" or path:sub(position)
+end
+
+local function rewrite(txn, request)
+    if request.prefix ~= "" then
+        local path = txn.f:path()
+        txn:set_var("txn.full_path", path)
+        txn.http:req_set_path(strip_prefix(path, request.prefix))
+        txn.http:req_set_header("x-forwarded-prefix", request.prefix)
+    end
+    if request.user then
+        txn:set_var("txn.credentials", txn.f:req_fhdr("authorization", 1))
+        txn.http:req_del_header("authorization")
+        txn.http:req_set_header("x-forwarded-user", request.user)
+    end
+    if request.options.header then txn:set_var("txn.edits_response", true) end
+end
+
+-- HAProxy logs an alert for each action that still waits after its client has left.
+local function has_left(channel)
+    return not channel:may_recv() and channel:input() < HALF_BUFFER
+end
+
+-- After `act.YIELD`, HAProxy runs the action again from its start.
+core.register_action("apply_options", {"http-req"}, function(txn)
+    local plan = txn:get_var("txn.plan")
+    txn:unset_var("txn.plan")
+    local request = txn:get_priv() or start_request(plan)
+    txn:set_priv(request)
+    local own = decide(txn, request)
+    if own and own.waits and not has_left(txn.req) then
+        request.has_waited = true
+        request.deadline_us = request.deadline_us or now_us() + MAX_WAIT_US
+        if request.check or now_us() < request.deadline_us then
+            act.wake_time(request.check and 1 or POLL_MS)
+            return act.YIELD
+        end
+    end
+    if own then return send(txn, request, own) end
+    rewrite(txn, request)
+    txn:set_var("txn.plan", request.plan)
+    return act.CONTINUE
+end)
+
+core.register_action("edit_response", {"http-res"}, function(txn)
+    for _, header in ipairs(txn:get_priv().options.header) do
+        txn.http:res_del_header(header[1])
+        if header[2] ~= "" then txn.http:res_add_header(header[1], header[2]) end
+    end
+end)
+"""
+
+
+def render_source() -> str:
+    """Return the content of `FILE`."""
+    return "".join((hashes.render_source(), clients.SOURCE, passwords.SOURCE, _DOCUMENTS, _ACTIONS))
