@@ -7,10 +7,12 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from itertools import chain
 
+import msgspec
 from msgspec.structs import replace
 
 from protos.overlay import change_to_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
+from skep.api.types.http_options import NO_OPTIONS
 from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from skep.process.time_slice import split_into_batches
 
@@ -88,10 +90,12 @@ def _group_parts(parts: Iterable[_UpdatePart]) -> Iterator[list[_UpdatePart]]:
 
 
 def _count_items(service: OverlayService) -> int:
-    certificates = () if service.http is None else service.http.certificates
-    return (
-        1 + sum(len(certificate.pem) for certificate in certificates) // _CERTIFICATE_BYTES_PER_ITEM
-    )
+    if service.http is None:
+        return 1
+    size = sum(len(certificate.pem) for certificate in service.http.certificates)
+    if service.http.options != NO_OPTIONS:  # passwords and pages can be as large as certificates
+        size += len(msgspec.msgpack.encode(service.http.options))
+    return 1 + size // _CERTIFICATE_BYTES_PER_ITEM
 
 
 def _count_ids(change: NetworkUpdate) -> int:

@@ -35,6 +35,7 @@ from manager.dispatcher.core.overlays import (
 from manager.dispatcher.overlay_outbox import Outbox, OutboxEnv, RoundRefCounts
 from manager.gateway.core.certificates import find_affected_services
 from manager.gateway.core.listeners import read_listener_settings
+from manager.gateway.core.options import find_services_with_content
 from manager.gateway.drain import DrainTracker
 from manager.loops.controller import NEVER, run_controller
 from manager.state.core.apply import StoreEvent
@@ -45,6 +46,7 @@ from manager.state.core.tables import (
     ACME_ACCOUNTS,
     CERTIFICATES,
     CLUSTERS,
+    CONFIGS,
     NETWORKS,
     NODES,
     SECRETS,
@@ -115,7 +117,7 @@ class OverlayLoop:
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
         tables = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
-        filters = (WatchFilter(table) for table in (*tables, ACCESS_SETTINGS))
+        filters = (WatchFilter(table) for table in (*tables, CONFIGS, ACCESS_SETTINGS))
         await wait_first(
             run_controller(self, self._store, self._clock, *filters), self._run_rounds()
         )
@@ -158,6 +160,7 @@ class OverlayLoop:
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
                 self._ensure_next_round().is_resync = True  # scopes decide which aliases are hidden
         self._enqueue_services(find_affected_services(self._store.view(), event))
+        self._enqueue_services(find_services_with_content(self._store.view(), event))
 
     async def reconcile(self) -> float:
         """Signal that the event queue is drained. Rounds run in a separate asyncio task."""

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import check_certificate_secret
+from manager.gateway.core.maintenance import check_page_config
 from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
@@ -75,14 +76,16 @@ def distribute_version(
 
 
 def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
-    """Reject a secret or config that would break the HTTP gateway's TLS certificates.
+    """Reject a secret or config that would break the gateway's certificates or maintenance pages.
 
-    Returns two lists: the names of the services that use it as a certificate, and any warnings.
+    Returns two lists: the names of the services that use it in this way, and any warnings.
 
     Errors:  InvalidArgument.
     """
     check_ca_references(tx, stored.spec.Name)
-    return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
+    if isinstance(stored, Config):
+        return check_page_config(tx, stored), []
+    return check_certificate_secret(tx, stored)
 
 
 def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import list_services_using_certificate
+from manager.gateway.core.maintenance import list_page_configs
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, keeps_value
 from manager.secrets.core.label_references import find_label_referrers
@@ -154,9 +155,9 @@ def _collect_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], stored: T
 
 
 def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:
-    """Return the names of the objects that refer to a secret by its name."""
+    """Return the names of the objects that refer to a secret or config by its name."""
     if isinstance(stored, Config):
-        return set()
+        return {user.spec.Name for user, config in list_page_configs(tx) if config.id == stored.id}
     volumes = (f"volume {volume.name}" for volume in tx.volumes.by(secret=stored.spec.Name))
     return {
         *volumes,

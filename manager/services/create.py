@@ -8,6 +8,7 @@ from manager.allocator.core.ports import list_address_warnings, list_ingress_war
 from manager.autoscale.core.count import describe_ignored_count
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.older_nodes import admit_for_older_nodes
+from manager.gateway.core.option_admission import admit_guards
 from manager.orchestrator.claims.core.admission import list_create_warnings
 from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
@@ -110,5 +111,6 @@ def add_service(
     warnings += describe_older_versions(tx, resolved.TaskTemplate)
     warnings += describe_expired_references(tx, resolved.TaskTemplate)
     warnings += list_mount_type_warnings(tx, resolved.TaskTemplate)
+    warnings += admit_guards(tx, service, None)
     warnings += list_ingress_warnings(resolved, tx.networks)
     return [*warnings, *list_address_warnings(resolved, tx.nodes)]

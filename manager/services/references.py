@@ -10,6 +10,7 @@ from manager.access.admission.core import references
 from manager.access.core.findings import check_socket_grant
 from manager.allocator.core.ports import get_port_key
 from manager.gateway.core.admission import check_hosts
+from manager.gateway.core.option_admission import check_options
 from manager.reporting.search import get_image
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets, collect_referring_labels
@@ -84,6 +85,7 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     stored_labels = {} if stored is None else collect_referring_labels(stored.spec)
     check_named_secrets(tx, collect_referring_labels(spec), stored_labels)
     check_socket_grant(tx, spec, stored)
+    check_options(tx, spec, stored)
     if attachments := (*spec.TaskTemplate.Networks, *spec.Networks):
         _check_networks_exist(tx, attachments)
     container = spec.TaskTemplate.ContainerSpec

@@ -17,6 +17,7 @@ from manager.autoscale.core.count import (
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.older_nodes import admit_for_older_nodes
+from manager.gateway.core.option_admission import admit_guards, list_guard_hazards
 from manager.gateway.core.warnings import (
     iter_canary_weight_warnings,
     iter_gateway_warnings,
@@ -203,6 +204,7 @@ def store_update(
         *describe_expired_references(tx, stored.spec.TaskTemplate),
         *list_mount_type_warnings(tx, stored.spec.TaskTemplate),
         *admit_route_change(tx, service.spec, stored),
+        *admit_guards(tx, stored, service.spec),
         *admit_for_older_nodes(tx, stored.spec, service.spec),
         *([] if has_same_tasks(service.spec, stored.spec) else check_overlap(tx, stored)),
         *admit_rollout(tx, stored, previous_rollout),
@@ -284,8 +286,12 @@ async def roll_back_service(
             tx, service, tx.services.update(rolled_back, version=base_version), principal.author
         )
         secret_warnings = describe_kept_secrets(tx, service.previous_spec, previous)
+        guard_warnings = [
+            f"{hazard.Object}: {hazard.Message}: {hazard.Remedy}"
+            for hazard in list_guard_hazards(service.spec, previous)
+        ]
         return build_rollback_response(
-            tx, service.id, [*secret_warnings, *image.record(tx, service.id)]
+            tx, service.id, [*guard_warnings, *secret_warnings, *image.record(tx, service.id)]
         )
 
     return await env.store.update(change)

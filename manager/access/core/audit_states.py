@@ -34,6 +34,7 @@ from skep.api.access.scopes import ScopeIndex
 from skep.api.audit.core.change import compare_states, format_references, list_entitlement_names
 from skep.api.ids import short_id
 from skep.api.labels.table.http import HTTP_HOST
+from skep.api.labels.table.http_options import HTTP_REDIRECT_HOST
 from skep.api.labels.table.vault import VAULT_PATH
 from skep.api.policy_keys import format_key
 from skep.api.types.access import AccessPolicy
@@ -150,6 +151,7 @@ class _ChangeDescriber:
         ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
         networks = (*spec.TaskTemplate.Networks, *spec.Networks)
         hosts = spec.Labels.get(HTTP_HOST.name, "").split(",")
+        hosts += (rule.name + rule.path for rule in HTTP_REDIRECT_HOST.read(spec.Labels))
         return {
             *format_references("secret", (secret.SecretName for secret in container.Secrets)),
             *format_references("config", (config.ConfigName for config in container.Configs)),

@@ -17,7 +17,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_up
 from skep.api.labels.http import http_settings
+from skep.api.labels.http_options import list_guards
+from skep.api.labels.registry import list_labels
 from skep.api.labels.table.http import HTTP_HOST, HTTP_HTTPS_REDIRECT, HTTP_STICKY, HTTP_TARGET_PORT
+from skep.api.labels.table.http_options import HTTP_MAINTENANCE, HTTP_OPTIONS
 from skep.api.labels.table.listeners import LISTENERS
 from skep.api.types.gateway import ListenerSettings
 from skep.api.types.nodes import has_engine
@@ -61,7 +64,14 @@ def _list_effects(spec: ServiceSpec) -> list[str]:
         return []
     if _has_host_on_extra_port(spec):
         return ["serves none of the service's host names, because one of them names a port"]
+    if guards := list_guards(spec.Labels):
+        return [f"cannot enforce {guards[0]}, and closes the service's host names and HTTP ports"]
+    options = (label for label in list_labels(HTTP_OPTIONS) if label.select(spec.Labels))
     effects = {
+        **{
+            f"ignores the label {label}": not label.name.startswith(HTTP_MAINTENANCE.name)
+            for label in options
+        },
         f"balances only the first port in {HTTP_TARGET_PORT} by request": settings.extra_ports,
         f"ignores the label {HTTP_STICKY}": settings.is_sticky,
         f"ignores the label {HTTP_HTTPS_REDIRECT}": settings.allows_plain_http,

@@ -10,6 +10,7 @@ from manager.allocator.core.gateway_networks import publishes_port, select_host_
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.certificates import with_certificates
 from manager.gateway.core.listeners import read_listener_settings
+from manager.gateway.core.options import build_options
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.traffic import build_split, effective_share
 from manager.state.core.query import View
@@ -56,6 +57,8 @@ def build_route(
         waits_for_task=policy is not None and policy.wakes_on_request,
         repeats_requests=repeats_requests,
     )
+    if is_ingress or has_hosts:  # other routes serve only containers, which options do not affect
+        route = replace(route, options=build_options(view, service.spec.Labels))
     if not has_hosts:
         return route
     listener = read_listener_settings(get_swarm_labels(view))

@@ -20,6 +20,7 @@ from manager.gateway.core.certificates import (
 )
 from manager.gateway.core.listeners import iter_default_host_problems
 from manager.gateway.core.older_nodes import iter_older_node_problems
+from manager.gateway.core.options import iter_option_problems
 from manager.gateway.core.orders import compute_retry_time_ns
 from manager.state.core.query import View
 from manager.state.objects.certificate import certificate_id
@@ -28,6 +29,7 @@ from manager.state.queries.node_status import is_live
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.certificate import list_host_names, parse_certificate_label
 from skep.api.labels.http import http_settings
+from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE, HTTP_TARGET_PORT
 from skep.api.types.gateway import GatewayReport, GatewayStatus, RouteStatus
 from skep.process.times import DAY_NS
@@ -54,6 +56,7 @@ def build_gateway_status(
     problems: list[str] = []
     for service in services:
         problems += _iter_secret_problems(view, service, now_ns)
+        problems += iter_option_problems(view, service)
     for host in _list_https_hosts(view):
         problems += _iter_acme_problems(view, host, now_ns)
     problems += iter_default_host_problems(view)
@@ -87,10 +90,11 @@ def _iter_route_statuses(
     settings = http_settings(service.spec.Labels)
     if settings is None:
         return
+    guards = [label.name for label in list_guards(service.spec.Labels)]
     named_ports = {rule.port or settings.port for rule in settings.hosts}
     for port in settings.ports:
         if port not in named_ports:
-            yield RouteStatus(Service=service.spec.Name, Port=port)
+            yield RouteStatus(Service=service.spec.Name, Port=port, Guards=guards)
     for rule in settings.hosts:
         certificate = served.get(rule.name)
         pending_location = ACME if uses_acme(view, rule.name) else ""
@@ -100,6 +104,8 @@ def _iter_route_statuses(
             Host=rule.name,
             Path=rule.path,
             IsPreview=rule.is_preview,
+            RedirectTo=rule.redirect_to,
+            Guards=guards,
             Certificate=certificate.location if certificate else pending_location,
             ExpiresAt=format_time(certificate.bundle.not_after_ns) if certificate else "",
         )

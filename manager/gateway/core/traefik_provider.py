@@ -34,6 +34,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import gets_traffic, is_target_of
 from skep.api.labels.http import HttpSettings, http_settings
+from skep.api.labels.http_options import list_guards
 from skep.api.labels.traefik import (
     HTTP_PROVIDER,
     Options,
@@ -72,6 +73,8 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
     settings = http_settings(service.spec.Labels)
     if traefik is _NO_LABELS and settings is None:
         return
+    if settings is not None and list_guards(service.spec.Labels):
+        return  # Traefik would reach the tasks without the gateway's guards
     network_id = _choose_network(view, service, traefik.network or default_network)
     if not network_id:
         return

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
+from manager.gateway.core.htpasswd import parse_htpasswd
 from manager.outbound.credentials import parse_credentials
 from manager.rollouts.notifications.core.labels import parse_webhook_secret
 from manager.state.core.query import View
@@ -24,6 +25,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.labels.backups import list_repository_names
 from skep.api.labels.registry import LABELS
 from skep.api.labels.table.backups import BACKUP_REPOSITORY
+from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
 from skep.api.labels.table.notifications import RECEIVERS
 from skep.api.labels.value_types import SECRET_NAME, unquote
 from skep.api.types.services import ServiceSpec
@@ -51,6 +53,7 @@ SECRET_LABELS: Final[Mapping[str, Validator]] = {
     **{label.name: _parse_credentials for label in LABELS.values() if label.type is SECRET_NAME},
     **{receiver.secret.name: partial(parse_webhook_secret, receiver) for receiver in RECEIVERS},
     BACKUP_REPOSITORY.name: _parse_repository,
+    HTTP_BASIC_AUTH.name: lambda data, _: parse_htpasswd(data),
 }
 """The labels whose value is a secret's name, or a comma-separated list of names."""
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import CA_LABELS, get_swarm_labels
 from manager.gateway.core.certificate_secrets import load_secret_certificate
+from manager.gateway.core.maintenance import list_page_configs
 from manager.orchestrator.core.dirty import is_canary_task
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.secrets.core.label_references import SWARM_REFERRER, iter_label_uses
@@ -24,6 +25,7 @@ from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import T, get_original_name, is_older_version
 from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http import HTTP_CERTIFICATE
+from skep.api.labels.table.http_options import MAINTENANCE_PAGE
 from skep.api.types.contents import VersionUse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -149,6 +151,8 @@ def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]
         yield secret.id, referrer, f"label {label}"
     for id_, service_name in iter_certificate_uses(view):
         yield id_, service_name, "certificate"
+    for service, config in list_page_configs(view):
+        yield config.id, service.spec.Name, f"label {MAINTENANCE_PAGE}"
     for volume in view.volumes:
         for reference in volume.spec.Secrets:
             if named := view.secrets.find(name=reference.Secret):

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import lru_cache
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.http_options import parse_redirects
 from skep.api.labels.table.http import (
     HTTP,
     HTTP_DRAIN,
@@ -105,4 +107,7 @@ def _parse_hosts(labels: Mapping[str, str], ports: tuple[int, ...]) -> tuple[Hos
             if first.is_preview != rule.is_preview:
                 raise label.error(f"{address!r} is also in {HTTP_HOST}")
             raise label.error(f"{address!r} leads to two ports: give each its own name or path")
-    return tuple(rules.values())
+    hosts = tuple(rules.values())
+    with suppress(InvalidSpec):  # managers refuse new mistakes; a stored one must not end the route
+        hosts += parse_redirects(labels, hosts)
+    return hosts

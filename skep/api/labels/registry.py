@@ -11,6 +11,7 @@ from skep.api.labels.table import (
     backups,
     cluster,
     http,
+    http_options,
     listeners,
     networks,
     notifications,
@@ -27,6 +28,7 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
     row.name: row
     for module in (
         http,
+        http_options,
         listeners,
         rollouts,
         rollout_requests,

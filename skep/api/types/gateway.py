@@ -249,6 +249,7 @@ class RouteStatus(Struct, frozen=True, kw_only=True):
     """A route from a host name and path to a service's HTTP port; `Host` is "" if none is set.
 
     Certificate: `acme`, `secret NAME`, or "" for plain HTTP. ExpiresAt: "" without a certificate.
+    RedirectTo: the host name to which this one redirects. Guards: the labels that keep clients out.
     """
 
     Service: str
@@ -258,6 +259,8 @@ class RouteStatus(Struct, frozen=True, kw_only=True):
     IsPreview: bool = False
     Certificate: str = ""
     ExpiresAt: str = ""
+    RedirectTo: str = ""
+    Guards: list[str] = []
 
 
 class GatewayStatus(Struct, frozen=True, kw_only=True):

@@ -13,6 +13,8 @@ class HazardKind(StrEnum):
     DATA = "data"
     """A task would start without its data, or alongside a second copy."""
     CREDENTIAL = "credential"
+    ACCESS = "access"
+    """A service loses its password, its list of allowed addresses, or its maintenance page."""
     DOWNTIME = "downtime"
     REGISTRY = "registry"
     """Nodes may be unable to pull an image."""

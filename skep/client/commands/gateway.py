@@ -35,7 +35,12 @@ def _show_status(args: argparse.Namespace) -> int:
 
 
 def _format_row(route: RouteStatus) -> tuple[str, ...]:
-    service = f"{route.Service} (preview)" if route.IsPreview else route.Service
+    notes = ["preview"] if route.IsPreview else []
+    if route.RedirectTo:
+        notes.append(f"redirects to {route.RedirectTo}")
+    else:
+        notes += (label.rpartition(".")[2].removesuffix("-secret") for label in route.Guards)
+    service = f"{route.Service} ({', '.join(notes)})" if notes else route.Service
     cells = (route.Host + route.Path, service, str(route.Port), route.Certificate, route.ExpiresAt)
     return tuple(cell or "-" for cell in cells)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from manager.access.admission.core.names import check_dns_names, check_volume_name
+from manager.gateway.core.maintenance import find_page_config
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.secrets.core.label_references import (
     SECRET_LABELS,
@@ -22,6 +23,7 @@ from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights
 from skep.api.errors import PermissionDenied
 from skep.api.labels.certificate import get_certificate_settings
+from skep.api.labels.table.http_options import MAINTENANCE_PAGE
 from skep.api.labels.table.rollout_checks import ROLLOUT_SMOKE
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
@@ -41,6 +43,8 @@ def check_references(
         # Check the stack-prefixed name too, since such a secret takes precedence once it exists.
         for name in _list_label_secret_names(spec):
             check_name(rights, "secret", f"{label}_{name}", stack)
+        if page := MAINTENANCE_PAGE.read(spec.Labels):
+            check_name(rights, "config", f"{label}_{page}", stack)
     _check_networks(tx, rights, stack, spec, old)
     for mount in _get_container(spec).Mounts:
         if mount.Type in ("volume", "cluster") and mount.Source:
@@ -94,6 +98,7 @@ def iter_secrets_and_configs(
     yield from filter(None, secrets)
     yield from filter(None, configs)
     yield from iter_label_secrets(state, spec)
+    yield from filter(None, [find_page_config(state, spec.Labels)])
 
 
 def iter_label_secrets(state: View | Transaction, spec: ServiceSpec) -> Iterator[Secret]:

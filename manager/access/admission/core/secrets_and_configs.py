@@ -22,6 +22,7 @@ from manager.access.admission.core.references import iter_label_secrets
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import require_existing_entitlements
 from manager.gateway.core.ca_labels import get_swarm_labels
+from manager.gateway.core.maintenance import list_page_configs
 from manager.secrets.core.label_references import list_referring_services, parse_secret_names
 from manager.secrets.core.usage import list_services_using
 from manager.state.core.secret_references import references_any
@@ -176,6 +177,8 @@ def _iter_services_using(
             for service in list_referring_services(tx, HTTP_CERTIFICATE.name)
             if any(secret.id in ids for secret in iter_label_secrets(tx, service.spec))
         )
+    else:
+        service_ids.update(user.id for user, config in list_page_configs(tx) if config.id in ids)
     return filter(None, (review.get_old(SERVICES, id_) for id_ in sorted(service_ids)))
 
 

@@ -62,6 +62,20 @@ def test_other_objects_are_refused_at_create_and_update(teams, name):
             teams.change("erin", "shop_web", change)
 
 
+@pytest.mark.parametrize("label", ["basic-auth-secret", "maintenance.page"])
+def test_gateway_options_cannot_name_the_objects_of_another_scope(teams, label):
+    with refused("lacks the right 'use \\w+' on blog_x"):
+        teams.create(
+            "erin", "shop_web", labels({"skep.http.port": "80", f"skep.http.{label}": "blog_x"})
+        )
+
+
+def test_redirecting_name_must_be_allowed_by_the_scope(teams):
+    route = {"skep.http.port": "80", "skep.http.host": "a.shop.test"}
+    with refused("do not allow the host bank.test"):
+        teams.create("alice", "shop_web", labels({**route, "skep.http.redirect-host": "bank.test"}))
+
+
 def test_secret_that_an_administrator_attached_blocks_a_change(teams):
     teams.create("root", "shop_web", IN_SHOP, secret("private"))
     with refused("'use secret' on private"):

@@ -1,0 +1,112 @@
+"""The examples of docs/gateway-options.md, and a guarded port without its gateway."""
+
+from base64 import b64encode
+
+import pytest
+
+from tests.integration.cluster.gateway import get, host_netns, load_web, needs_haproxy
+from tests.integration.cluster.services import remove_services
+from tests.manual import shell
+from tests.manual.pages import example
+from tests.support.waiting import wait_until
+
+pytestmark = [needs_haproxy, pytest.mark.timeout(600)]
+
+MANAGERS = 1
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _images(swarm):
+    load_web(swarm)
+
+
+@pytest.fixture(autouse=True)
+def _no_services_afterwards(swarm):
+    yield
+    remove_services(swarm)
+
+
+def run_examples(swarm, *names):
+    """Run examples without the CLI's wait for tasks; `wait_for` awaits their effect."""
+    detach = {"docker service create": "docker service create -d", "update ": "update -d "}
+    for name in names:
+        commands = example("gateway-options.md", name)
+        for old, new in detach.items():
+            commands = commands.replace(old, new)
+        shell.run(swarm[0], commands)
+
+
+def wait_for(swarm, status, host, path="/", *, having=lambda _: True, port=80, **headers):
+    """Wait until every node answers so, as seen from the first; return the last response."""
+    responses = []
+
+    def is_expected(node):
+        try:
+            responses.append(
+                get(host_netns(swarm[0]), node.address, port, path, {"Host": host, **headers})
+            )
+        except OSError:
+            return False
+        return responses[-1].status == status and having(responses[-1])
+
+    for node in swarm:
+        wait_until(lambda node=node: is_expected(node), f"{status} from {node.hostname}", 60)
+    return responses[-1]
+
+
+def login(password):
+    return {"Authorization": "Basic " + b64encode(f"alice:{password}".encode()).decode()}
+
+
+def test_redirect_prefix_headers_limits_and_maintenance(swarm):
+    run_examples(swarm, "redirect", "prefix")
+    redirect = wait_for(swarm, 308, "www.example.com", "/cart?id=7")
+    assert redirect.headers["location"] == "http://example.com/cart?id=7"
+    seen = wait_for(
+        swarm, 200, "example.com", "/api/orders", having=lambda r: r.version == "2"
+    ).echo
+    assert (seen["path"], seen["headers"]["x-forwarded-prefix"]) == ("/orders", "/api")
+    wait_for(swarm, 200, "example.com")
+    tasks = swarm[0].docker("service", "ps", "-q", "shop", "api").stdout
+
+    run_examples(swarm, "headers", "limits")
+    policy = "default-src 'self'; img-src 'self' data:"
+    wait_for(swarm, 200, "example.com", having=lambda r: policy in r.headers.values())
+    wait_for(swarm, 413, "example.com", "/api", **{"Content-Length": str(10 * 2**20 + 1)})
+
+    run_examples(swarm, "maintenance")
+    page = wait_for(swarm, 503, "example.com")
+    assert (b"14:00 &lt;UTC&gt;." in page.body, page.headers["retry-after"]) == (True, "300")
+    run_examples(swarm, "maintenance-page")
+    wait_for(swarm, 503, "example.com", having=lambda r: r.body == b"<h1>Back soon</h1>\n")
+    shell.run(swarm[0], "printf '{}' | skep config rotate closed-page -")
+    wait_for(swarm, 503, "example.com", having=lambda r: r.body == b"{}")
+    run_examples(swarm, "maintenance-end")
+    wait_for(swarm, 200, "example.com")
+    assert swarm[0].docker("service", "ps", "-q", "shop", "api").stdout == tasks
+
+
+def test_password_and_addresses_guard_the_name_and_the_port(swarm):
+    host = "staging.example.com"
+    run_examples(swarm, "password")
+    for port in (80, 8091):
+        wait_for(swarm, 200, host, port=port, **login("correct horse"))
+        wait_for(swarm, 401, host, port=port)
+
+    run_examples(swarm, "password-rotation")
+    wait_for(swarm, 401, host, **login("correct horse"))
+    wait_for(swarm, 200, host, **login("battery staple"))
+    assert "horse" not in swarm[0].skep("gateway", "logs").stdout
+
+    run_examples(swarm, "addresses")
+    wait_for(swarm, 403, host, **login("battery staple"), **{"X-Forwarded-For": "203.0.113.7"})
+    label = f"skep.http.allowed-addresses={swarm[0].address}"
+    swarm[0].docker("service", "update", "-d", "--label-add", label, "staging")
+    wait_for(swarm, 200, host, port=8091, **login("battery staple"))
+    assert "staging (basic-auth, allowed-addresses)" in swarm[0].skep("gateway", "status").stdout
+
+    # Without the redirect to the gateway, the kernel would balance an unguarded port by connection.
+    for node in swarm:
+        shell.run(node, "nft delete $(nft list tables | grep -e '-gateway$')")
+        with pytest.raises(ConnectionRefusedError):
+            get(host_netns(swarm[0]), node.address, 8091)
