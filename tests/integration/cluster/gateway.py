@@ -8,7 +8,8 @@ it is stopped. It is this machine's HAProxy with a Lua script. Its environment:
     DELAY_MS   before every response; 0. The query `?delay_ms=N` overrides it
     PORT       80. The server also answers at port 81
 
-The body is JSON: `version`, `task` (the host name), `client`, `path`, and the request's `headers`.
+The body is JSON: `version`, `task` (the host name), `client`, `port`, `path`, and the request's
+`headers`.
 Clients take the path of a network namespace: see `host_netns` and `container_netns`.
 """
 
@@ -83,9 +84,10 @@ core.register_service("answer", "http", function(request)
     for name, values in pairs(request.headers) do
         headers[#headers + 1] = quote(name) .. ":" .. quote(table.concat(values, ", ", 0))
     end
-    local body = ('{"version":%s,"task":%s,"client":%s,"path":%s,"headers":{%s}}\n'):format(
+    local format = '{"version":%s,"task":%s,"client":%s,"port":%d,"path":%s,"headers":{%s}}\n'
+    local body = format:format(
         quote(os.getenv("VERSION")), quote(os.getenv("HOSTNAME") or ""),
-        quote((request.f:src():gsub("^::ffff:", ""))), quote(request.path),
+        quote((request.f:src():gsub("^::ffff:", ""))), request.f:dst_port(), quote(request.path),
         table.concat(headers, ","))
     request:set_status(tonumber(os.getenv("STATUS")))
     request:add_header("x-version", os.getenv("VERSION"))

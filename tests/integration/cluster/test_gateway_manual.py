@@ -24,6 +24,7 @@ pytestmark = [needs_haproxy, pytest.mark.timeout(600)]
 MANAGERS = 3
 CANARY = {"X-Canary": "always"}
 PREVIEW = {"Host": "next.example.com"}
+CONSOLE = {"Host": "console.example.com"}
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -122,3 +123,48 @@ def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
         containers = "ps", "-q", "--filter=label=com.docker.swarm.service.name=web"
         wait_until(lambda: len(other.docker(*containers).stdout.split()) == 1, "the old task", 60)
     assert tally.failures == []
+
+
+def test_users_stay_on_their_task_at_a_second_port_through_a_canary(swarm):
+    manager, netns = swarm[0], host_netns(swarm[0])
+    shell.run(manager, example("gateway.md", "ports"))
+    shell.run(manager, "docker service scale store=2")
+    tasks = manager.docker("service", "ps", "-q", "store").stdout
+    shell.run(manager, example("gateway.md", "sticky"))
+    shell.run(manager, example("gateway.md", "default-host"))
+    for host in swarm:
+        wait_until_routed(netns, host.address, 80, "1", {"Host": "unknown.test"})
+    assert get(netns, manager.address, 80).echo["port"] == 80
+    assert manager.docker("service", "ps", "-q", "store").stdout == tasks
+
+    first = get(netns, manager.address, 80, "/", CONSOLE)
+    user = CONSOLE | {"Cookie": first.headers["set-cookie"].partition(";")[0]}
+    with steady_requests(Connection(netns, swarm[1].address, 80), headers=user) as tally:
+        shell.run(
+            manager,
+            "docker service update -d --image web:2 --label-add skep.rollout.strategy=canary "
+            "--label-add skep.rollout.steps=50:pause,100 --label-add skep.rollout.bake=0 store\n"
+            "skep rollout status --until-paused store",
+        )
+        wait_for_version(swarm, "2", CONSOLE, 80)
+        echoes = [get(netns, host.address, 80, "/", user).echo for host in [*swarm] * 4]
+        assert {(echo["task"], echo["port"]) for echo in echoes} == {(first.echo["task"], 81)}
+        manager.skep("rollout", "promote", "store")
+        manager.skep("rollout", "status", "--watch", "store")
+        wait_for_version(swarm, "2", user, 80)
+    assert tally.failures == []
+
+    balancer = {"10.0.9.0/28": manager.address}
+    shell.run(manager, example("proxies.md", "balancer", balancer))
+
+    def ask_as_balancer(path):
+        with closing(Connection(netns, swarm[1].address, 80)) as connection:
+            connection.send(b"PROXY TCP4 203.0.113.7 192.0.2.1 4000 80\r\n")
+            return connection.get(path)
+
+    wait_until(lambda: ask_as_balancer("/healthz").body == b"ok\n", "the health path")
+    assert ask_as_balancer("/").echo["headers"]["x-real-ip"] == "203.0.113.7"
+    assert get(host_netns(swarm[2]), swarm[1].address, 80).version == "2"
+    labels = ("proxy-protocol", "health-path", "default-host")
+    manager.skep("cluster", "label", *(f"skep.gateway.{name}=" for name in labels))
+    wait_until(lambda: get(netns, swarm[1].address, 80).status == 404, "no default host")
