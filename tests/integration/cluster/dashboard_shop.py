@@ -32,8 +32,9 @@ services:
   worker:
     image: busybox
     init: true
-    command: [sh, -c, 'echo waiting for orders; until test -e /crash; do sleep 0.2; done; cat /crash >&2; exit 3']
+    command: [sh, -c, 'echo waiting for orders; until test -e /crash; do sleep 0.2; done; cat /crash >&2; test -e /leak && exec tail /dev/zero; exit 3']
     deploy:
+      resources: {{limits: {{memory: 16M}}}}
       restart_policy: {{delay: 100ms}}
   report:
     image: busybox
@@ -53,7 +54,7 @@ def deploy_shop(manager: Host, version: str) -> None:
     shell.run(manager, f"VERSION={version} skep stack deploy -c compose.yaml shop")
 
 
-def crash_worker(manager: Host) -> None:
-    """Make the worker's running task print `FATAL` and exit."""
-    script = 'echo "$0" > /message; mv /message /crash'
+def crash_worker(manager: Host, *, leaks: bool = False) -> None:
+    """Make the worker's running task print `FATAL`, and then exit or run out of memory."""
+    script = "touch /leak; " * leaks + 'echo "$0" > /message; mv /message /crash'
     manager.docker("exec", "shop_worker.1", "sh", "-c", script, FATAL, check=False)

@@ -102,10 +102,10 @@ def log_in(browser: Browser, manager: Host) -> Iterator[Callable[[str, str], Pag
         yield log_in_as
 
 
-def crash_and_recover(manager: Host) -> str:
+def crash_and_recover(manager: Host, *, leaks: bool = False) -> str:
     """Crash the worker's task, wait for the next one, and return the id of the crashed one."""
     [task] = wait_for_tasks(manager, "shop_worker", 1)
-    crash_worker(manager)
+    crash_worker(manager, leaks=leaks)
     wait_until(
         lambda: wait_for_tasks(manager, "shop_worker", 1)[0]["ID"] != task["ID"], "a new task"
     )
@@ -124,7 +124,7 @@ def test_log_line_of_a_crash_is_one_click_from_the_first_page(log_in, manager: H
 
 def test_finding_leads_to_the_log_of_a_task_that_is_gone(log_in, manager: Host) -> None:
     manager.docker("swarm", "update", "--task-history-limit=0")
-    crashed = [crash_and_recover(manager) for _ in range(3)]
+    task_id = crash_and_recover(manager, leaks=True)
     wait_until(lambda: len(tasks(manager, "shop_worker")) == 1, "the crashed tasks to be deleted")
     manager.docker("swarm", "update", "--task-history-limit=5")
     page = log_in("otto", "./")
@@ -133,12 +133,12 @@ def test_finding_leads_to_the_log_of_a_task_that_is_gone(log_in, manager: Host) 
     link(finding, "Show the log").click()
 
     expect(card(page, "Lines").locator("samp")).to_have_text(["waiting for orders", FATAL])
-    assert page.url.endswith(f"?task={crashed[-1]}")
+    assert page.url.endswith(f"?task={task_id}")
     page.goto("stacks/shop/logs?search=fatal")
     page.get_by_label("Service", exact=True).select_option("shop_db")
     expect(card(page, "Lines")).to_contain_text("No line contains")
     page.get_by_label("Service", exact=True).select_option("shop_worker")
-    expect(card(page, "Lines").locator(f"[title*='{crashed[0]}']")).to_have_count(1)
+    expect(card(page, "Lines").locator(f"[title*='{task_id}']")).to_have_count(1)
 
 
 def test_web_service_opens_on_its_address_traffic_and_requests(log_in, manager: Host) -> None:
@@ -206,8 +206,8 @@ def test_variables_show_no_values_even_to_an_administrator(log_in) -> None:
 
 
 def test_scoped_viewer_gets_every_page_without_output_or_refusals(log_in, manager: Host) -> None:
-    for _ in range(3):
-        crash_and_recover(manager)
+    crash_and_recover(manager, leaks=True)
+    wait_until(lambda: "FATAL" in str(manager.get("/cluster/overview?output=1")), "a finding")
     page = log_in("vera", "./")
     main, failures = page.get_by_role("main"), []
     page.on("response", lambda response: response.ok or failures.append(response.url))

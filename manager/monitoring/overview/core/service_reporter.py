@@ -37,8 +37,9 @@ class ServiceReporter(Struct, frozen=True):
         window_ns:   how long before that a change may lie.
         """
         name = self.service.spec.Name
-        task_id = task_id if task_id in self.view.tasks else ""
-        command = command or f"skep service logs --tail 20 {task_id or name}"
+        # A deleted task may still have a kept log, but only newer clients find that by its id.
+        ref = task_id if task_id in self.view.tasks else name
+        command = command or f"skep service logs --tail 20 {ref}"
         finding = FindingSubject("service", name).report(level, reason, message, command)
         after = self.changes.describe(self.service, started_ns, window_ns) if started_ns else ""
         return replace(finding, ServiceID=self.service.id, After=after, TaskID=task_id)

@@ -6,6 +6,11 @@ export type Format = (value: number | null | undefined) => string;
 
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const precise = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+const dateAndTime = new Intl.DateTimeFormat("en", {
+  dateStyle: "medium",
+  timeStyle: "short",
+  hourCycle: "h23",
+});
 const hundredths = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
 
 /** Keep three digits and at most two decimals. A small amount never looks like none. */
@@ -70,6 +75,15 @@ export function formatImage(image: string): string {
 /** Shorten each digest in a text to twelve digits, as in an image's short id. */
 export function shortenDigests(text: string): string {
   return text.replace(/(sha256:[0-9a-f]{12})[0-9a-f]{52}/g, "$1");
+}
+
+/** Shorten the digests and task names in a manager's message, and show its times as local times. */
+export function formatMessage(message: string): string {
+  return shortenDigests(message)
+    .replace(/([\w-]\.\d+)\.[a-z0-9]{25}\b/g, "$1")
+    .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) =>
+      Date.parse(time) ? dateAndTime.format(Date.parse(time)) : time,
+    );
 }
 
 export function formatWords(identifier: string): string {

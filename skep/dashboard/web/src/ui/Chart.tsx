@@ -100,7 +100,7 @@ function buildOptions(
   return {
     width: element.clientWidth,
     height: HEIGHT,
-    padding: [8, 24, 0, 0],
+    padding: [8, 32, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, sync: { key: "page" } },
     hooks: { setCursor: [(plot) => onPoint(plot.cursor.idx ?? null)] },

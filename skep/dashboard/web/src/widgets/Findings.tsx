@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Finding, Overview } from "~/api/types";
-import { capitalize, formatLogText, shortenDigests } from "~/core/format";
+import { capitalize, formatLogText, formatMessage } from "~/core/format";
 import { findFailedTask } from "~/core/rollout";
 import { getLogPage, path, withQuery } from "~/core/url";
 import { type May, useMay } from "~/state/context";
@@ -39,8 +39,8 @@ export function FindingItem(props: { finding: Finding; children?: ComponentChild
           <Badge state={Reason} tone={getTone(Level)} />
         </div>
         {children}
-        <p>{capitalize(shortenDigests(Message))}</p>
-        {After && <p>After: {shortenDigests(After)}</p>}
+        <p>{capitalize(formatMessage(Message))}</p>
+        {After && <p>After {formatMessage(After)}</p>}
         <LastLines lines={Output} />
         {links.length > 0 && (
           <div class="links">

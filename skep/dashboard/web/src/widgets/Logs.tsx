@@ -44,7 +44,7 @@ export function Logs(props: Props) {
   const names = [...new Set([...(props.services ?? []), ...(service ? [service] : [])])];
   const services = names.map((name): [string, string] => [name, name]);
   const command = task
-    ? sh`docker service logs -f ${task}`
+    ? sh`skep service logs -f ${task}`
     : props.command + (service ? sh` ${service}` : "");
   const tools = (
     <>

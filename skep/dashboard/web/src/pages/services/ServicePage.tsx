@@ -40,7 +40,7 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
     <Logs
       source={`${base}/log-lines`}
       taskCount={DesiredTasks}
-      command={sh`docker service logs -f ${Name}`}
+      command={sh`skep service logs -f ${Name}`}
     />
   );
   return (

@@ -64,7 +64,7 @@ function Task({ task, tab }: { task: TaskSummary; tab: string }) {
       source={`${servicePath}/log-lines`}
       task={ID}
       taskCount={1}
-      command={sh`docker service logs -f ${ID}`}
+      command={sh`skep service logs -f ${ID}`}
     />
   );
   return (
