@@ -77,6 +77,8 @@ http-request del-header x-forwarded- -m beg
 http-request del-header x-real-ip
 http-request set-header forwarded 'for=%[src];proto=http;host="%[req.fhdr(host),json]"'
 http-request add-header x-forwarded-for %[src]
+http-request add-header x-real-ip %[src]
+http-request add-header x-forwarded-port 80
 http-request add-header x-forwarded-proto http
 http-request add-header x-forwarded-host %[req.fhdr(host)]
 """

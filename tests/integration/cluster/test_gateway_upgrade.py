@@ -15,7 +15,12 @@ from tests.integration.cluster.gateway import (
     wait_until_routed,
 )
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import (
+    SECOND_RELEASE,
+    THIRD_RELEASE,
+    UpgradableHost,
+    unpack_release,
+)
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_for_node_state
 from tests.manual import shell
@@ -93,3 +98,27 @@ def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
             wait_until(
                 lambda host=host: "gateway" not in host.run("nft", "list", "tables"), "the end", 90
             )
+
+
+def test_name_on_a_second_port_waits_for_the_upgrade_of_a_node_of_0_3_0(tmp_path):
+    with hosts_on_a_lan(2, UpgradableHost) as hosts:
+        manager, old = hosts
+        old.program = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+        create_swarm(hosts, managers=1, heartbeat="5s")
+        load_web(hosts)
+        netns = host_netns(manager)
+        manager.skep("cluster", "label", "skep.gateway.default-host=shop.test")
+        create = "docker service create -q --name web --label skep.http.port=80,81"
+        warning = shell.run(manager, f"{create} --label skep.http.host=shop.test web:1")
+        assert f"{old.hostname} balances only the first port" in warning
+        wait_until_routed(netns, old.address, 80, "1", SHOP)
+        assert "ignores the swarm's labels" in shell.run(manager, "skep gateway status", 1)
+        update = "docker service update -d --label-add skep.http.host=shop.test,shop.test:81/ui web"
+        assert f"{old.hostname} cannot send a host name" in shell.run(manager, update, 1)
+
+        old.change_release(None)
+        wait_until_routed(netns, old.address, 80, "1", {"Host": "unknown.test"})
+        shell.run(manager, update)
+
+        wait_until(lambda: get(netns, old.address, 80, "/ui", SHOP).echo["port"] == 81, "port 81")
+        assert get(netns, old.address, 80, "/", SHOP).echo["port"] == 80

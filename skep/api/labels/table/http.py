@@ -123,7 +123,14 @@ def _parse_certificate_secrets(text: str) -> tuple[str, ...]:
 
 HTTP_TARGET_PORT: Final = Label(
     name="skep.http.port",
-    type=sequence(f"{_PORT.hint}, or several separated by commas", _parse_ports),
+    type=ValueType[tuple[int, ...]](
+        "list",
+        f"{_PORT.hint}, or several separated by commas",
+        _parse_ports,
+        (),
+        minimum=_PORT.minimum,
+        maximum=_PORT.maximum,
+    ),
     topic=HTTP,
     since="0.3.0",
     access=Access.USER,

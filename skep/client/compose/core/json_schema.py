@@ -101,6 +101,9 @@ def _build_value_schema(label: Label[Any]) -> Schema:
     schema: Schema = {"description": "\n".join([label.help, "", *details])}
     if label.type.words:
         schema["examples"] = [*label.type.words]
+    if label.type.kind in ("integer", "list"):  # a list of numbers may be written as one number
+        bounds = {"minimum": label.type.minimum, "maximum": label.type.maximum}
+        schema |= {keyword: int(bound) for keyword, bound in bounds.items() if bound}
     if label.type.kind not in _PATTERNS:
         return schema
     words = [*filter(label.accepts, dict.fromkeys([*label.type.words, *ON_WORDS, *OFF_WORDS, ""]))]
@@ -112,9 +115,6 @@ def _build_value_schema(label: Label[Any]) -> Schema:
     valid = [value for value in (True, False, 0, 1) if str(value).lower() in words]
     schema["if"] = {"type": types, "not": {"enum": [None, *valid]}}
     schema["then"] = {"type": "string", "errorMessage": message}
-    if label.type.kind == "integer":
-        bounds = {"minimum": label.type.minimum, "maximum": label.type.maximum}
-        schema |= {keyword: int(bound) for keyword, bound in bounds.items() if bound}
     return schema
 
 

@@ -11,6 +11,7 @@ import struct
 import pytest
 
 from skep.api.types.gateway import HostRule, ListenerSettings
+from skep.api.types.http_options import HttpOptions
 from tests.integration.node.gateway.harness import (
     GATEWAY,
     GatewayHarness,
@@ -139,3 +140,18 @@ async def test_default_hosts_certificate_serves_unknown_server_names_and_follows
 
     assert responses.keys() == {"a"}
     assert len(list((harness.directory / "certificates").iterdir())) == 2
+
+
+async def test_options_hold_on_the_default_host_for_the_client_behind_a_balancer(
+    harness: GatewayHarness,
+) -> None:
+    listener = ListenerSettings(balancers=(BALANCER,), default_host="default.test")
+    await harness.serve(
+        "a",
+        hosts=(HostRule(name="default.test"),),
+        listener=listener,
+        options=HttpOptions(allowed_subnets=("203.0.113.0/24", BALANCER)),
+    )
+
+    assert [await client_seen(BALANCER, header, 80) for header in (V1, V2)] == ["203.0.113.7", ""]
+    assert (await raw_request("shop.test"))[0] == 403

@@ -27,6 +27,7 @@ def get_labels(loaded: LoadedStack, name: str = "web") -> dict[str, str]:
         ("rollout: {strategy: canary}", {"rollout.strategy": "canary"}),
         ("rollout.strategy: canary", {"rollout.strategy": "canary"}),
         ("skep.http.port: 80", {"http.port": "80"}),
+        ("http.port: [80, 81]", {"http.port": "80,81"}),
         ("skep.http: {port: 80}", {"http.port": "80"}),
         ("rollout: {notify.format: json}", {"rollout.notify.format": "json"}),
         ("rollout: {steps: [10:5m, 50:pause, 100]}", {"rollout.steps": "10:5m,50:pause,100"}),
@@ -122,8 +123,12 @@ def test_block_adds_to_the_labels_that_other_keys_become(folder: Folder) -> None
         ("expires: 90d", "expires: Skep reads it only on a secret or config"),
         ("claim: data", "claim: Skep sets it itself"),
         ("rollout: canary", "rollout: must be a mapping, with keys such as strategy"),
-        ("http.port: [80]", "http.port: must be text, not a list"),
-        ("http.port: hunter2", "http.port: invalid value: write a port from 1 to 65535"),
+        ("http.drain: [30s]", "http.drain: must be text, not a list"),
+        (
+            "http.port: hunter2",
+            "http.port: invalid value: write a port from 1 to 65535, or several separated by "
+            "commas",
+        ),
         (
             "http: {port: 80}, http.port: 81",
             "http.port: differs from the same label in line 4: remove one",

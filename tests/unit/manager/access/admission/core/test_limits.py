@@ -3,9 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.access.admission.core.limits import check_scope_limits
+from manager.access.admission.core.limits import check_scope_limits, iter_disallowed_hosts
+from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import InvalidArgument
 from skep.api.types.access import Quota
+from skep.api.types.services import ServiceSpec
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.access.admission.harness import SHOP, container, host, labels, port, refused
 
@@ -34,6 +36,13 @@ def test_wildcard_does_not_reach_a_host_that_others_serve(teams):
     with refused("is in use outside the scope shop"):
         teams.create("alice", "shop_web", host("status.shop.test/login"))
     teams.create("alice", "shop_web", host("www.test/shop"))
+
+
+def test_another_spelling_does_not_reach_the_path_of_another_scope():
+    wide, narrow = replace(SHOP, Hosts=["www.test"]), replace(SHOP, Name="a", Hosts=["www.test/a"])
+    spec = ServiceSpec(Labels={"skep.http.port": "80,81", "skep.http.host": "www.test:81/%61/x"})
+
+    assert list(iter_disallowed_hosts(ScopeIndex([wide, narrow]), wide, spec)) == ["www.test/a/x"]
 
 
 def test_own_certificate_needs_the_whole_host(teams):

@@ -68,7 +68,7 @@ def test_good_file_is_accepted(text: str) -> None:
         "x-skep: {rollout: {bake: 5}}",
         "x-skep: {rollout: {bake: soon}}",
         "x-skep: {http: {port: 70000}}",
-        "x-skep: {http: {port: [80]}}",
+        "x-skep: {http: {drain: [30s]}}",
         "x-skep: {schedule: {cron: '@daily'}}",
         "x-skep: {expires: 90d}",
         "deploy: {labels: {skep.rollout.stratgy: canary}}",
