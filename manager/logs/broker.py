@@ -120,7 +120,7 @@ class LogBroker:
         self._subscriptions[subscription.id] = subscription
         try:
             view = self._store.view()
-            kept_node_ids, warnings = self._find_kept_nodes(view, selector)
+            kept_node_ids, warnings = self._find_kept_nodes(view, selector, options)
             self._subscribe(subscription, selector.tasks(view), kept_node_ids)
             for warning in warnings:
                 yield LogChunk(pack_frame(Stream.SYSTEM, WARNING_PREFIX + warning.encode()))
@@ -194,16 +194,24 @@ class LogBroker:
             source, message.task_id, message.data, message.position, message.watermark_ns
         )
 
-    def _find_kept_nodes(self, view: View, selector: LogSelector) -> tuple[list[str], list[str]]:
+    def _find_kept_nodes(
+        self, view: View, selector: LogSelector, options: LogOptions
+    ) -> tuple[list[str], list[str]]:
         """Return the nodes to ask for kept logs, and warnings about those that cannot be asked."""
+        if selector.kept is None:
+            return [], []
         node_ids, unavailable, outdated = [], [], []
-        for node in list_log_nodes(view, selector.kept_node_ids) if selector.kept else ():
+        for node in list_log_nodes(view, selector.kept_node_ids):
             if not keeps_logs(node):
                 outdated.append(node)
             elif self._nodes.is_listening(node.id):
                 node_ids.append(node.id)
             else:
                 unavailable.append(node)
+        if options.follow:  # their logs follow when they connect
+            node_ids += [node.id for node in unavailable]
+        if selector.kept.removed_before_ns:  # resumed on a new leader, which no node has found yet
+            return node_ids, []
         return node_ids, describe_missing_nodes(unavailable, outdated)
 
     def _subscribe(

@@ -16,6 +16,7 @@ from skep.api.types.tasks import TaskSpec
 from skep.process.times import SECOND_NS, from_api_time
 
 _UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
+_MAX_TIME_NS = (1 << 63) - 1  # the limit of a protobuf field, in the year 2262
 _LINE_COUNT = re.compile(r"[0-9]{1,18}")
 
 
@@ -73,11 +74,11 @@ def parse_since_ns(text: str) -> int:
     """
     if match := _UNIX_TIMESTAMP.fullmatch(text):
         seconds, fraction = match.groups()
-        return int(seconds) * SECOND_NS + int((fraction or "").ljust(9, "0"))
+        return min(int(seconds) * SECOND_NS + int((fraction or "").ljust(9, "0")), _MAX_TIME_NS)
     since_ns = from_api_time(text)
     if text and not since_ns:
         raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')
-    return since_ns
+    return max(min(since_ns, _MAX_TIME_NS), -_MAX_TIME_NS)
 
 
 def parse_tail(text: str) -> int | None:

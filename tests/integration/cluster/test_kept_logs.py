@@ -6,9 +6,16 @@ import pytest
 
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, call_as_root, log_in
+from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import reload_daemon
-from tests.integration.cluster.services import create_service, remove_services, wait_for_tasks
-from tests.integration.cluster.swarm import leader_of, wait_for_node_state
+from tests.integration.cluster.releases import THIRD_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.services import (
+    create_service,
+    load_busybox,
+    remove_services,
+    wait_for_tasks,
+)
+from tests.integration.cluster.swarm import create_swarm, leader_of, wait_for_node_state
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.waiting import wait_until
@@ -200,3 +207,21 @@ def test_logs_survive_a_killed_daemon_and_go_when_switched_off_or_the_node_leave
     run_service(follower, "news_web", "echo again", on_worker)
     worker.docker("swarm", "leave")
     assert list_files(worker) == []
+
+
+def test_node_of_the_third_release_is_named_and_its_running_task_is_searched(tmp_path):
+    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+    with hosts_on_a_lan(2, UpgradableHost) as hosts:
+        manager, old = hosts
+        old.change_release(release)
+        create_swarm(hosts, managers=1, heartbeat="5s")
+        load_busybox(hosts)
+        on_manager, on_old = (f"--constraint=node.hostname=={host.hostname}" for host in hosts)
+        run_service(manager, "shop_gone", "echo needle 1", on_manager)
+        manager.docker("service", "rm", "shop_gone")
+        run_service(manager, "shop_old", "echo needle 2", on_old)
+
+        output = shell.run(manager, "skep stack logs --grep needle shop 2>&1").splitlines()
+
+        assert output[0].endswith(f"missing from {old.hostname} (release before 0.4.0)")
+        assert [line.partition("| ")[2] for line in output[1:]] == ["needle 1", "needle 2"]

@@ -157,6 +157,15 @@ def test_deletions_survive_build_commit_push_and_pull(host):
     ]
 
 
+def test_log_of_a_removed_service_is_kept(swarm):
+    job = "--name once --no-resolve-image --mode replicated-job busybox echo hello"
+    swarm.run(f"docker service create {job}")
+    swarm.run("docker service rm once")
+    swarm.wait_for("ls ~/.local/share/skep/data/kept-logs | grep -c 'log$'", "1")
+
+    assert swarm.run("skep service logs once").strip().endswith("| hello")
+
+
 def test_stack_with_secret_gets_rolling_update_and_canary_through_gateway(swarm):
     (swarm.home / "stack.yml").write_text(STACK)
     swarm.run("echo secret > word; docker stack deploy -d -c stack.yml shop")

@@ -52,3 +52,14 @@ async def test_node_that_returns_does_not_repeat_the_tasks_removed_meanwhile():
 
         await until(lambda: harness.messages["w1"])
         assert harness.messages["w1"][0].kept.removed_before_ns == harness.clock.now_ns()
+
+
+async def test_read_that_resumes_on_a_new_leader_awaits_the_nodes_without_a_warning():
+    async with broker_harness() as harness:
+        await set_versions(harness, w1=3)
+        reader = harness.read(LogSelector(kept=KEPT).for_resumption(5), FOLLOW)
+
+        await harness.connect("w1")
+
+        assert (await harness.wait_message("w1")).task_ids == ("kept:w1",)
+        assert reader.text == b""
