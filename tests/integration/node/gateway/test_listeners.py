@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
+import signal
 import socket
 import ssl
 import struct
+from contextlib import suppress
 
 import pytest
 
+from engine.gateway.haproxy.runtime_api import parse_info
 from skep.api.types.gateway import HostRule, ListenerSettings
 from skep.api.types.http_options import HttpOptions
 from tests.integration.node.gateway.harness import (
@@ -23,6 +27,7 @@ from tests.integration.node.gateway.tls import (
     served_certificate,
     without_verification,
 )
+from tests.support.waiting import until
 
 SHOP = (HostRule(name="shop.test"),)
 BALANCER = "127.0.2.1"
@@ -155,3 +160,24 @@ async def test_options_hold_on_the_default_host_for_the_client_behind_a_balancer
 
     assert [await client_seen(BALANCER, header, 80) for header in (V1, V2)] == ["203.0.113.7", ""]
     assert (await raw_request("shop.test"))[0] == 403
+
+
+async def test_settings_survive_a_crash_of_the_proxy_without_a_daemon(
+    harness: GatewayHarness,
+) -> None:
+    certificate = new_certificate("shop.test")
+    listener = ListenerSettings(balancers=(BALANCER,), default_host="shop.test")
+    await harness.serve("a", hosts=SHOP, certificates=(certificate,), listener=listener)
+    pid, _ = parse_info((await harness.api.run(["show info"]))[0])
+    await harness.proxy.detach()
+
+    os.kill(pid, signal.SIGKILL)
+
+    async def is_back() -> bool:
+        with suppress(OSError):
+            return parse_info((await harness.api.run(["show info"]))[0])[0] != pid
+        return False
+
+    await until(is_back)
+    assert await client_seen(BALANCER, V1, 443) == "203.0.113.7"
+    assert await served_certificate("other.test") in certificate.pem
