@@ -9,13 +9,13 @@ from msgspec.structs import replace
 from engine.gateway.access_log.reader import read_page
 from engine.routes.envs import System
 from skep.api.errors import Internal
-from skep.api.gateway_logs import (
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.gateway_logs import (
     FILTER_PARAMETERS,
     PAGE_PARAMETERS,
     parse_log_filter,
     parse_page_request,
 )
-from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router

@@ -14,8 +14,8 @@ from manager.routing.dependencies import Cluster, Manager, Query
 from manager.tunnel.broadcast import select_nodes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
-from skep.api.gateway_logs import FILTER_PARAMETERS, parse_log_filter
 from skep.api.http.bodies import StreamResponse
+from skep.api.http.gateway_logs import FILTER_PARAMETERS, parse_log_filter
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_rights
 from skep.api.types.traffic import GatewayLogEntry

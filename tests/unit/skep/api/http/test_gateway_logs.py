@@ -3,7 +3,8 @@
 import pytest
 
 from skep.api.errors import InvalidArgument
-from skep.api.gateway_logs import GatewayLogFilter, parse_log_filter, parse_page_request
+from skep.api.gateway_logs import GatewayLogFilter
+from skep.api.http.gateway_logs import parse_log_filter, parse_page_request
 from skep.api.http.query import Arguments, parse_pairs
 
 
