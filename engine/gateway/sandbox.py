@@ -88,6 +88,7 @@ def get_overlay_endpoints(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
             is_ingress=env.store.get(endpoint.network_id).is_ingress,
             addresses=tuple(endpoint.addresses),
             gwbridge_ips=gwbridge_ips,
+            hides_clients=env.settings.current.is_rootless,
         )
         for endpoint in _list_endpoints(env)
         if not endpoint.is_hidden

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from ipaddress import ip_address, ip_network
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -22,6 +23,7 @@ class GatewayEndpoint(Struct, frozen=True, kw_only=True):
 
     addresses: its IP addresses on that network.
     gwbridge_ips: its IP addresses on `docker_gwbridge`, through which the host reaches it.
+    hides_clients: the daemon is rootless, so all outside clients seem to be on that bridge.
     """
 
     network_id: str
@@ -29,6 +31,7 @@ class GatewayEndpoint(Struct, frozen=True, kw_only=True):
     is_ingress: bool
     addresses: tuple[str, ...]
     gwbridge_ips: tuple[str, ...]
+    hides_clients: bool = False
 
 
 class RoutePlan(Struct, frozen=True, kw_only=True):
@@ -72,6 +75,8 @@ def build_route_plans(
     if service is None or (http := service.http) is None:
         return {key: None, f"{key}/local": None}
     tasks = _select_task_addresses(endpoint, service.targets, members)
+    if endpoint.hides_clients:
+        http = _remove_allowed_subnets(http, endpoint.gwbridge_ips)
     plans: dict[str, RoutePlan | None] = {}
     for port in (http.port, *http.extra_ports):
         route = ProxyRoute(service_id=service_id, http=_select_port(http, port), tasks=tasks)
@@ -83,6 +88,25 @@ def build_route_plans(
 def get_main_key(key: str) -> str:
     """Return the key of the main route if `key` is that of an extra port, and otherwise `key`."""
     return key.partition(":")[0]
+
+
+def _remove_allowed_subnets(http: HttpRoute, addresses: Collection[str]) -> HttpRoute:
+    """Return a copy of the route whose guards allow no subnet that has one of these addresses."""
+
+    def keep_others(subnets: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(
+            subnet
+            for subnet in subnets
+            if not any(ip_address(ip) in ip_network(subnet, strict=False) for ip in addresses)
+        )
+
+    allowed, page = http.options.allowed_subnets, http.options.maintenance
+    options = replace(
+        http.options,
+        allowed_subnets=allowed and keep_others(allowed),
+        maintenance=page and replace(page, allowed_subnets=keep_others(page.allowed_subnets)),
+    )
+    return replace(http, options=options)
 
 
 def _select_port(http: HttpRoute, port: int) -> HttpRoute:

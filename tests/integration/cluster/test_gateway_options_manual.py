@@ -96,17 +96,36 @@ def test_password_and_addresses_guard_the_name_and_the_port(swarm):
     run_examples(swarm, "password-rotation")
     wait_for(swarm, 401, host, **login("correct horse"))
     wait_for(swarm, 200, host, **login("battery staple"))
-    assert "horse" not in swarm[0].skep("gateway", "logs").stdout
+    log = shell.run(swarm[0], "skep gateway logs")
+    assert "password is missing or wrong" in log
+    assert "horse" not in log
 
     run_examples(swarm, "addresses")
     wait_for(swarm, 403, host, **login("battery staple"), **{"X-Forwarded-For": "203.0.113.7"})
     label = f"skep.http.allowed-addresses={swarm[0].address}"
     swarm[0].docker("service", "update", "-d", "--label-add", label, "staging")
     wait_for(swarm, 200, host, port=8091, **login("battery staple"))
-    assert "staging (basic-auth, allowed-addresses)" in swarm[0].skep("gateway", "status").stdout
+    assert "staging (basic-auth, allowed-addresses)" in swarm[0].skep("gateway", "status")
 
     # Without the redirect to the gateway, the kernel would balance an unguarded port by connection.
     for node in swarm:
         shell.run(node, "nft delete $(nft list tables | grep -e '-gateway$')")
         with pytest.raises(ConnectionRefusedError):
             get(host_netns(swarm[0]), node.address, 8091)
+
+
+def test_stack_file_needs_to_mount_neither_the_secret_nor_the_page(swarm):
+    directory, host = shell.home(swarm[0]), "wiki.example.com"
+    (directory / "wiki.yaml").write_text(example("gateway-options.md", "stack"))
+    (directory / "closed.html").write_text("closed")
+    shell.run(
+        swarm[0], "htpasswd -cb users.htpasswd alice secret\nskep stack deploy -c wiki.yaml wiki"
+    )
+
+    response = wait_for(swarm, 200, host, **login("secret"))
+    assert response.headers["content-security-policy"] == "default-src 'self'; img-src *"
+    wait_for(swarm, 401, host)
+    swarm[0].docker("service", "update", "-d", "--label-add=skep.http.maintenance=on", "wiki_web")
+    assert wait_for(swarm, 503, host, **login("secret")).body == b"closed"
+    plan = shell.run(swarm[0], "skep stack plan -c wiki.yaml wiki || true")
+    assert "Hazard (access): service wiki_web: its maintenance ends" in plan

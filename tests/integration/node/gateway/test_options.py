@@ -12,7 +12,8 @@ from h2 import events
 from msgspec.structs import replace
 
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
-from skep.api.types.gateway import HostRule, RequestField, Split
+from engine.gateway.core.reasons import REASONS
+from skep.api.types.gateway import HostRule, ListenerSettings, RequestField, Split
 from skep.api.types.http_options import (
     MAX_PAGE_BYTES,
     MAX_RESPONSE_HEADER_BYTES,
@@ -23,6 +24,7 @@ from skep.api.types.http_options import (
 )
 from tests.integration.node.gateway.harness import GATEWAY, raw_request, steady_load
 from tests.integration.node.gateway.http2 import Http2Client
+from tests.integration.node.gateway.test_access_log import wait_for_entries
 from tests.integration.node.gateway.tls import new_certificate, without_verification
 from tests.support.waiting import until
 
@@ -62,9 +64,10 @@ async def get_status(harness, source, *forwarded_for, path="/"):
             return response.status
 
 
-async def send_raw(harness, data, *, then_leave=False):
-    """Send bytes to the route's port, and return the response's status; None if there is none."""
-    reader, writer = await asyncio.open_connection(GATEWAY, harness.proxy.get_route_port("web"))
+async def send_raw(harness, data, *, port=0, then_leave=False):
+    """Send bytes, by default to the route's port; return the response's status, if there is one."""
+    port = port or harness.proxy.get_route_port("web")
+    reader, writer = await asyncio.open_connection(GATEWAY, port)
     writer.write(data)
     if then_leave:
         writer.write_eof()
@@ -213,6 +216,17 @@ async def test_address_list_judges_the_real_client(harness):
     assert [await get_status(harness, source) for source in ("::1", GATEWAY)] == [200, 403]
 
 
+async def test_address_list_judges_the_client_in_the_proxy_protocol(harness):
+    options = HttpOptions(allowed_subnets=("203.0.113.7/32", f"{GATEWAY}/32"))
+    listener = ListenerSettings(balancers=(f"{GATEWAY}/32",))
+    await harness.serve("a", options=options, hosts=SHOP, listener=listener)
+    head = "GET / HTTP/1.1\r\nHost: shop.test\r\nX-Forwarded-For: 203.0.113.7\r\n\r\n"
+
+    for client, status in (("203.0.113.7", 200), ("203.0.113.8", 403)):
+        data = f"PROXY TCP4 {client} {GATEWAY} 4711 80\r\n{head}".encode()
+        assert await send_raw(harness, data, port=80) == status
+
+
 async def test_rate_limit_counts_each_client_of_each_service(harness):
     options = HttpOptions(rate_limit=RateLimit(3, 3600))
     await harness.serve("a", options=options, hosts=SHOP, trusted_proxies=("127.0.9.1/32",))
@@ -253,7 +267,7 @@ async def test_body_limit_holds_with_and_without_a_length(harness):
     await harness.serve("a", options=HttpOptions(max_body_bytes=1000))
     assert [await post(size) for size in (0, 1000, 1001)] == ["0", "1000", 413]
     assert [await post(size, is_chunked=True) for size in (1000, 1001)] == ["1000", 413]
-    head = b"POST /upload HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
+    head = b"POST /upload HTTP/1.1\r\nHost: a\r\nUpgrade: other\r\nConnection: upgrade\r\n"
     chunk = b"Transfer-Encoding: chunked\r\n\r\n7d0\r\n" + b"x" * 2000
     assert await send_raw(harness, head + chunk) == 413
     async with harness.client.ws_connect(harness.url("/socket")) as socket:
@@ -396,3 +410,7 @@ async def test_refusals_count_for_their_service_and_maintenance_is_no_error(harn
     (row,) = await harness.proxy.take_traffic()
 
     assert (row.service_id, row.task_id, row.count.requests, row.count.errors) == ("web", "", 2, 0)
+    entries = await wait_for_entries(harness, 2)
+    assert [(entry.ServiceID, entry.Reason) for entry in entries] == [
+        ("web", REASONS[word]) for word in ("password", "maintenance")
+    ]

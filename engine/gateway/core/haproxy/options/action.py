@@ -66,14 +66,14 @@ local function start_request(plan)
     local digest, prefix, redirect = plan:match("{MARKER}(%x+):(%x*):(%x*)|")
     return {{
         plan = plan, options = get_options(digest), prefix = from_hex(prefix),
-        redirect = from_hex(redirect),
+        redirect = from_hex(redirect), wait_count = 0,
     }}
 end
 """
 
 _ACTIONS: Final = r"""
 local MAX_WAIT_US = 10000000
-local POLL_MS = 20
+local POLL_MS = 10
 local HALF_BUFFER = 16384
 
 -- waits: the answer is sent only if the request has waited for `MAX_WAIT_US`.
@@ -129,7 +129,8 @@ local function decide(txn, request)
     if options.restricted and not is_listed(request.client, options.allowed) then
         return answer(403, "address", "your address is not allowed\n")
     end
-    local delay_s = options.rate and not request.has_waited and take_token(options, request.client)
+    local needs_token = options.rate and request.wait_count == 0
+    local delay_s = needs_token and take_token(options, request.client)
     if delay_s and delay_s > 0 then
         return answer(429, "rate-limit", "too many requests\n", {["retry-after"] = "" .. delay_s})
     end
@@ -199,10 +200,11 @@ core.register_action("apply_options", {"http-req"}, function(txn)
     txn:set_priv(request)
     local own = decide(txn, request)
     if own and own.waits and not has_left(txn.req) then
-        request.has_waited = true
+        request.wait_count = request.wait_count + 1
         request.deadline_us = request.deadline_us or now_us() + MAX_WAIT_US
         if request.check or now_us() < request.deadline_us then
-            act.wake_time(request.check and 1 or POLL_MS)
+            -- The longer a request waits, the less often it polls.
+            act.wake_time(request.check and 1 or math.min(POLL_MS * request.wait_count, 500))
             return act.YIELD
         end
     end

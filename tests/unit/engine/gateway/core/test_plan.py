@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from engine.gateway.core.plan import GatewayEndpoint, build_route_plans
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.gateway import HostRule, HttpRoute, Split
+from skep.api.types.http_options import HttpOptions
 from skep.api.types.overlay import Member, OverlayService
 
 INGRESS = GatewayEndpoint(
@@ -78,3 +79,14 @@ def test_each_port_has_a_route_with_its_own_names_and_published_ports():
     assert (main.route.http.hosts, main.published_ports) == (LOCAL.http.hosts, (8080,))
     assert extra.route.http == replace(http, port=81, hosts=(console,))
     assert extra.published_ports == (8081,)
+
+
+def test_rootless_node_allows_no_subnet_from_which_all_clients_seem_to_come():
+    options = HttpOptions(allowed_subnets=("172.16.0.0/12", "10.0.0.0/8"))
+    service = replace(LOCAL, http=replace(LOCAL.http, options=options))
+
+    for hides_clients, expected in ((False, options.allowed_subnets), (True, ("10.0.0.0/8",))):
+        endpoint = replace(INGRESS, hides_clients=hides_clients)
+        plans = build_route_plans(endpoint, "web", service, MEMBERS)
+
+        assert {plan.route.http.options.allowed_subnets for plan in plans.values()} == {expected}
