@@ -8,7 +8,7 @@ from typing import Final
 
 MAX_USERS: Final = 500
 MAX_BCRYPT_COST: Final = 10
-"""The gateway needs about two seconds for this cost, and each step doubles the time."""
+"""The gateway needs about three seconds for this cost, and each step doubles the time."""
 
 _MIN_BCRYPT_COST: Final = 4
 _USER: Final = re.compile(r"[^\x00-\x20\x7f](?:[^\x00-\x1f\x7f]{0,98}[^\x00-\x20\x7f])?")

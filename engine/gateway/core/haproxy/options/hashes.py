@@ -3,7 +3,7 @@
 HAProxy's own `userlist` is faster, but it lacks Apache's MD5, changes only by a reload, hashes once
 for every user at each start, and stops a whole thread during each check.
 
-A check here is a *step function*: each call works for about two milliseconds, and returns nil until
+A check here is a *step function*: each call works for a few milliseconds, and returns nil until
 it has the result. HAProxy's own interrupts are not enough: it stops them when a client leaves, and
 its watchdog then kills the process.
 """
