@@ -196,6 +196,20 @@ def _start_traefik(stack: ExitStack, directory: Path) -> int:
     return stack.enter_context(server)
 
 
+def _remove_observation(config: str) -> str:
+    """Remove the access log, and skip the rules that count requests outside a rollout."""
+    start = "http-request set-var(txn.start) date(0,us)\n"
+    config = _OBSERVING_LINES.sub("", config).replace(start, "")
+    for rule, new_rule in (
+        ("http-request set-var(txn.limit) ", start),
+        ("http-response set-var-fmt(txn.answer) ", "http-response allow unless { sc1_tracked }\n"),
+    ):
+        if rule not in config:
+            raise RuntimeError(f"the gateway no longer has the rule `{rule}`")
+        config = config.replace(rule, new_rule + rule)
+    return config
+
+
 def _start_unobserved_gateway(stack: ExitStack, directory: Path) -> int:
     """Start a copy of the gateway's proxy that counts only in rollouts, and logs nothing.
 
@@ -204,12 +218,7 @@ def _start_unobserved_gateway(stack: ExitStack, directory: Path) -> int:
     copy = directory / "unobserved"
     assemble_config(directory / "proxy")
     shutil.copytree(directory / "proxy", copy, ignore=shutil.ignore_patterns("*.sock"))
-    start, limit = (
-        "http-request set-var(txn.start) date(0,us)\n",
-        "http-request set-var(txn.limit) ",
-    )
-    config = _OBSERVING_LINES.sub("", (copy / CONFIG).read_text())
-    (copy / CONFIG).write_text(config.replace(start, "").replace(limit, start + limit))
+    (copy / CONFIG).write_text(_remove_observation((copy / CONFIG).read_text()))
     with enter_new_namespace(directory / "second-namespace"):
         _start_haproxy(stack, directory / "tasks.cfg", _TASKS_CONFIG, _TASK_PORT)
         command = find_binary(), "-q", "-dMglobal", "-db", "-f", CONFIG, "-f", "slots.cfg"

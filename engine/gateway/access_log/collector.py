@@ -22,11 +22,15 @@ from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
-# While the collector pauses, the socket fills, and HAProxy then sends its lines in large blocks.
-_PAUSE_S: Final = 0.1
+# HAProxy makes a system call for each line until the socket is full, and then sends large blocks.
+# So the collector pauses between batches: under load, for as long as a fourth of the ring lasts.
+_SHORT_PAUSE_S: Final = 0.1
+_LONG_PAUSE_S: Final = 0.5
+_BUSY_BYTES_PER_S: Final = 100_000
+_BATCH_BYTES: Final = 1 << 20
 _RETRY_S: Final = 1.0
 _LARGE_READ_BYTES: Final = 16 << 10
-_MAX_BATCH_BYTES: Final = 256 << 10
+_MAX_READ_BYTES: Final = 256 << 10
 
 
 class AccessLogCollector:
@@ -73,20 +77,23 @@ class AccessLogCollector:
 
     async def _collect(self, connection: socket.socket) -> None:
         loop, buffer = asyncio.get_running_loop(), bytearray()
+        pause_s, size = _SHORT_PAUSE_S, 0
         with connection:
             try:
-                while chunk := await loop.sock_recv(connection, _MAX_BATCH_BYTES):
+                while chunk := await loop.sock_recv(connection, _MAX_READ_BYTES):
                     buffer += chunk
+                    size += len(chunk)
                     await self._store(buffer)
                     if len(chunk) < _LARGE_READ_BYTES:
-                        await self._clock.sleep(_PAUSE_S)
+                        pause_s, size = _choose_pause_s(size / pause_s), 0
+                        await self._clock.sleep(pause_s)
             except OSError as error:
                 log.debug("gateway.log_interrupted", reason=str(error))
             finally:
                 # Keep the lines that HAProxy has already sent. It holds later ones in its ring.
                 with suppress(OSError):
                     connection.shutdown(socket.SHUT_RD)
-                    while chunk := connection.recv(_MAX_BATCH_BYTES):
+                    while chunk := connection.recv(_MAX_READ_BYTES):
                         buffer += chunk
                 await self._store(buffer)
 
@@ -104,6 +111,12 @@ class AccessLogCollector:
             loss = f"{lost:,} requests are missing from its log: the daemon was away or too slow"
             records.insert(0, LogRecord(records[0].time_us if records else now_us, loss=loss))
         self._writer.append(records)
+
+
+def _choose_pause_s(bytes_per_s: float) -> float:
+    if bytes_per_s < _BUSY_BYTES_PER_S:
+        return _SHORT_PAUSE_S
+    return max(min(_BATCH_BYTES / bytes_per_s, _LONG_PAUSE_S), _SHORT_PAUSE_S)
 
 
 def _listen(path: Path) -> socket.socket:

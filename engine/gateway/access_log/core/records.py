@@ -70,33 +70,37 @@ def parse_line(line: bytes, omitted: int = 0) -> LogRecord | None:
     """Return the record for one of HAProxy's lines; None if it is not such a line."""
     if (match := _LINE.fullmatch(line.decode("ascii", "backslashreplace"))) is None:
         return None
-    fields = {name: "" if text in _ABSENT else text for name, text in match.groupdict("").items()}
-    state, status, path = match["state"], max(int(match["status"]), 0), fields["path"]
-    task_id = parse_task_id(fields["server"]) if ":" in fields["server"] else ""
-    if state.startswith("E"):
+    service_id, state, code, duration, time_us, size, client, server, reason, method, host, path = (
+        match.groups("")
+    )
+    status = max(int(code), 0)
+    task_id = parse_task_id(server) if ":" in server else ""
+    if state == "E":
         reason, path = explain_connection_error(path, status), ""
-    else:
-        reason = fields["reason"] or explain_termination(state, status, has_task=bool(task_id))
-    is_own_success = state.startswith("L") and status < HTTPStatus.BAD_REQUEST
+    elif reason == "-":
+        reason = explain_termination(state, status, has_task=bool(task_id))
+    is_own_success = state[0] == "L" and status < HTTPStatus.BAD_REQUEST
     return LogRecord(
-        time_us=int(match["time"]),
-        service_id=fields["service"],
+        time_us=int(time_us),
+        service_id="" if service_id == "-" else service_id,
         task_id=task_id,
-        client=fields["client"],
-        method=_escape(fields["method"][:_MAX_METHOD_LENGTH]),
-        host=_escape(_PORT.sub("", fields["host"].rpartition("@")[2])).lower(),
-        path=_escape(_PATH_END.split(path, 1)[0]),
+        client="" if client == "-" else client,
+        method=_clean(method[:_MAX_METHOD_LENGTH]),
+        host=_clean(_PORT.sub("", host.rpartition("@")[2])).lower(),
+        path=_clean(_PATH_END.split(path, 1)[0]),
         status=0 if reason == "client-left" else status,
-        duration_ms=max(int(match["duration"]), 0),
-        size_bytes=int(match["size"]),
+        duration_ms=max(int(duration), 0),
+        size_bytes=int(size),
         reason=reason,
         is_refused=bool(reason) and reason not in _CLIENT_REASONS and not is_own_success,
         omitted=omitted,
     )
 
 
-def _escape(text: str) -> str:
-    """Write HAProxy's escaped bytes, and spaces, as a URL does."""
+def _clean(text: str) -> str:
+    """Write HAProxy's escaped bytes, and spaces, as a URL does; return "" for an absent field."""
+    if text in _ABSENT:
+        return ""
     return (_ESCAPED_BYTE.sub(r"%\1", text) if "#" in text else text).replace(" ", "%20")
 
 

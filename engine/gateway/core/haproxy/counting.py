@@ -82,29 +82,26 @@ http-request track-sc1 {REQUEST_KEY},set-var(txn.key) table started if {is_stead
 
 
 def render_response_rules() -> str:
-    """Return the rules that count responses. No other `http-response` rule may follow them.
+    """Return the rules that count responses. They must be a frontend's last rules for responses.
 
     `txn.start` is unset once a response is counted. If it is still set when the request is logged,
     the client has left.
     """
     faults = " ".join(map(str, GRPC_SERVER_FAULTS))
-    is_own = "!{ sc2_tracked }"
     return rf"""
-http-response allow unless {{ sc1_tracked }}
-http-response set-var(txn.server) srv_name
-http-response set-var(txn.status) status
-http-response set-var(txn.kind) \
-    date(0,us),sub(txn.start),unset-var(txn.start),map_int({_LATENCIES},0),concat(-,txn.status)
-http-response track-sc2 var(txn.server),concat(/,txn.kind),concat(/,txn.key) table answers \
+http-response set-var-fmt(txn.answer) \
+    %s/%[date(0,us),sub(txn.start),unset-var(txn.start),map_int({_LATENCIES},0)]-%ST/%[var(txn.key)]
+http-response track-sc2 var(txn.answer) table answers \
     if {{ var(txn.limit) -m found }} !{{ var(txn.key) -m end /{NO_PERIOD}/stable }}
-http-response track-sc2 var(txn.server),concat(/,txn.kind),concat(/,txn.key) table traffic
+http-response track-sc2 var(txn.answer) table traffic
 http-response sc-set-gpt0(2) date
 http-response set-var(txn.failed) sc2_inc_gpc0 \
     if {{ status ge 500 }} || {{ res.hdr_val(grpc-status) {faults} }}
-http-after-response set-var(txn.failed) sc1_inc_gpc1 if {is_own} {{ status ge 500 }}
+http-after-response allow if {{ sc2_tracked }}
+http-after-response set-var(txn.failed) sc1_inc_gpc1 if {{ status ge 500 }}
 # Without a reason, a status below 500 is the 400 that HAProxy sends to a client that has left.
 http-after-response set-var-fmt(txn.own) %[status]/%[srv_name]/%[var(txn.reason)] \
-    if {is_own} {{ status ge 500 }} || {is_own} {{ var(txn.reason) -m found }}
+    if {{ status ge 500 }} || {{ var(txn.reason) -m found }}
 # A Lua action that answers holds Lua's lock while these rules run, so it counts for itself.
 http-after-response set-var(txn.own) \
     var(txn.own),concat(/,txn.own_key),lua.count_unanswered,unset-var(txn.start) \

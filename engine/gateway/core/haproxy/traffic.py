@@ -111,7 +111,9 @@ class TrafficMeter:
             _measure_growth(old_errors, errors),
         )
         parts = row.key.split("/")
-        if (count or failed) and ":" in parts[0]:  # workers of older releases omit the server
+        if (count or failed) and ":" in parts[
+            0
+        ]:  # not a task: a newer worker, or none in older releases
             bucket, _, status = parts[1].partition("-")
             kind = classify_status(int(status))
             self._counts[parts[2], parse_task_id(parts[0])] += RequestCount(
