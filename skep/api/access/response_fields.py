@@ -200,7 +200,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ExecInspectResponse": classify("ID ContainerID DetachKeys"),
     },
     "skep.api.types.gateway": {
-        "RouteStatus": classify("Service Host Path Certificate ExpiresAt"),
+        "RouteStatus": classify("Service Host Path Certificate ExpiresAt RedirectTo Guards"),
         "GatewayStatus": classify(Problems=MESSAGE),
     },
     "skep.api.types.hazards": {

@@ -1,5 +1,6 @@
 """The examples of docs/gateway-options.md, and a guarded port without its gateway."""
 
+import re
 from base64 import b64encode
 
 import pytest
@@ -26,14 +27,9 @@ def _no_services_afterwards(swarm):
     remove_services(swarm)
 
 
-def run_examples(swarm, *names):
-    """Run examples without the CLI's wait for tasks; `wait_for` awaits their effect."""
-    detach = {"docker service create": "docker service create -d", "update ": "update -d "}
-    for name in names:
-        commands = example("gateway-options.md", name)
-        for old, new in detach.items():
-            commands = commands.replace(old, new)
-        shell.run(swarm[0], commands)
+def run(swarm, commands):
+    """Run an example without the CLI's wait for tasks; `wait_for` awaits its effect."""
+    shell.run(swarm[0], re.sub(r"docker service (create|update)", r"\g<0> -d", commands))
 
 
 def wait_for(swarm, status, host, path="/", *, having=lambda _: True, port=80, **headers):
@@ -59,7 +55,8 @@ def login(password):
 
 
 def test_redirect_prefix_headers_limits_and_maintenance(swarm):
-    run_examples(swarm, "redirect", "prefix")
+    run(swarm, example("gateway-options.md", "redirect"))
+    run(swarm, example("gateway-options.md", "prefix"))
     redirect = wait_for(swarm, 308, "www.example.com", "/cart?id=7")
     assert redirect.headers["location"] == "http://example.com/cart?id=7"
     seen = wait_for(
@@ -69,38 +66,39 @@ def test_redirect_prefix_headers_limits_and_maintenance(swarm):
     wait_for(swarm, 200, "example.com")
     tasks = swarm[0].docker("service", "ps", "-q", "shop", "api").stdout
 
-    run_examples(swarm, "headers", "limits")
+    run(swarm, example("gateway-options.md", "headers"))
+    run(swarm, example("gateway-options.md", "limits"))
     policy = "default-src 'self'; img-src 'self' data:"
     wait_for(swarm, 200, "example.com", having=lambda r: policy in r.headers.values())
     wait_for(swarm, 413, "example.com", "/api", **{"Content-Length": str(10 * 2**20 + 1)})
 
-    run_examples(swarm, "maintenance")
+    run(swarm, example("gateway-options.md", "maintenance"))
     page = wait_for(swarm, 503, "example.com")
     assert (b"14:00 &lt;UTC&gt;." in page.body, page.headers["retry-after"]) == (True, "300")
-    run_examples(swarm, "maintenance-page")
+    run(swarm, example("gateway-options.md", "maintenance-page"))
     wait_for(swarm, 503, "example.com", having=lambda r: r.body == b"<h1>Back soon</h1>\n")
     shell.run(swarm[0], "printf '{}' | skep config rotate closed-page -")
     wait_for(swarm, 503, "example.com", having=lambda r: r.body == b"{}")
-    run_examples(swarm, "maintenance-end")
+    run(swarm, example("gateway-options.md", "maintenance-end"))
     wait_for(swarm, 200, "example.com")
     assert swarm[0].docker("service", "ps", "-q", "shop", "api").stdout == tasks
 
 
 def test_password_and_addresses_guard_the_name_and_the_port(swarm):
     host = "staging.example.com"
-    run_examples(swarm, "password")
+    run(swarm, example("gateway-options.md", "password"))
     for port in (80, 8091):
         wait_for(swarm, 200, host, port=port, **login("correct horse"))
         wait_for(swarm, 401, host, port=port)
 
-    run_examples(swarm, "password-rotation")
+    run(swarm, example("gateway-options.md", "password-rotation"))
     wait_for(swarm, 401, host, **login("correct horse"))
     wait_for(swarm, 200, host, **login("battery staple"))
     log = shell.run(swarm[0], "skep gateway logs")
     assert "password is missing or wrong" in log
     assert "horse" not in log
 
-    run_examples(swarm, "addresses")
+    run(swarm, example("gateway-options.md", "addresses"))
     wait_for(swarm, 403, host, **login("battery staple"), **{"X-Forwarded-For": "203.0.113.7"})
     label = f"skep.http.allowed-addresses={swarm[0].address}"
     swarm[0].docker("service", "update", "-d", "--label-add", label, "staging")

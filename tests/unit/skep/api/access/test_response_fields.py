@@ -23,6 +23,7 @@ MODULES_WITHOUT_RESPONSES = {
     "cluster_images",
     "connections",
     "gateway",
+    "http_options",
     "node_health",
     "node_volumes",
     "overlay",
