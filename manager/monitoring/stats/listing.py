@@ -138,7 +138,7 @@ async def render_usage_metrics(view: StatsView) -> bytes:
     exposition, query = Exposition(), StatsQuery()
     async for node in scan_nodes(view, query):
         exposition.add_node(node, view.stats.nodes.get_totals(node.ID))
-    traffic, detailed_ids = view.stats.traffic, set()
+    traffic, detailed_ids, time_slice = view.stats.traffic, set(), TimeSlice()
     async for service in scan_services(view, query):
         exposition.add_service(service)
         if has_http_port(view.cluster, service.ID):
@@ -148,10 +148,12 @@ async def render_usage_metrics(view: StatsView) -> bytes:
             )
             if service.Tasks <= _MAX_TASKS_WITH_REQUESTS:
                 detailed_ids.add(service.ID)
+            await time_slice.yield_if_over()
     async for task in scan_tasks(view, query):
         exposition.add_task(task, view.stats.tasks.get_totals(task.ID))
         if task.ServiceID in detailed_ids:
             exposition.add_task_requests(task, traffic.get_task_total(task.ID))
+            await time_slice.yield_if_over()
     return exposition.render()
 
 
