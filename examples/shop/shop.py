@@ -61,6 +61,7 @@ class Handler(BaseHTTPRequestHandler):
             query(f"insert into orders (number) values ({number})")
             call_redis(f"RPUSH orders {number}")
         except OSError as error:
+            print(f"order {number} failed: {error}", file=sys.stderr, flush=True)
             self._answer(500, str(error))
         else:
             self._answer(200, VERSION)

@@ -23,7 +23,8 @@ class Customer:
     failures:      the orders that failed while no outage was expected.
     """
 
-    def __init__(self, addresses):
+    def __init__(self, addresses, first_number=1):
+        self.first_number = first_number
         self.addresses = list(addresses)
         self.acknowledged = {}
         self.failures = []
@@ -63,7 +64,7 @@ class Customer:
     def _run(self, netns):
         with open(netns) as namespace:
             linux.setns(namespace.fileno(), linux.CLONE_NEWNET)
-        for number in count(1):
+        for number in count(self.first_number):
             if self._stopping.wait(_PAUSE_S):
                 return
             with self._sending:
