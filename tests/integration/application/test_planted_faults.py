@@ -32,7 +32,7 @@ volumes:
   uploads: {driver_opts: {type: tmpfs, device: tmpfs, o: size=64m}}
 """
 SLOW_INSERTS = """
-create function wait() returns trigger language plpgsql as 'begin perform pg_sleep(2); return new; end';
+create function wait() returns trigger language plpgsql as 'begin perform pg_sleep(8); return new; end';
 create trigger wait before insert on orders for each row execute function wait()
 """  # noqa: E501
 
