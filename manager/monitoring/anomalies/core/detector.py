@@ -3,7 +3,7 @@
          too many hits            enough of them, for long enough
 normal ────────────────► burst ───────────────────────────────────► problem
    ▲                       │ calm for 8 s                              │ below half the limit
-   └───────────────────────┴───────────────────────────────────────────┘ for the hold time
+   └───────────────────────┴───────────────────────────────────────────┘ for 30 s
 """
 
 from __future__ import annotations
@@ -29,8 +29,7 @@ _BRIEF_S: Final = 16.0
 _CAUTIOUS_SPAN_S: Final = 30.0
 # A burst is over when this many hits have failed to appear, at the burst's share.
 _MISSING_HITS: Final = 6
-_HOLDS_S: Final = (30.0, 120.0, 480.0, 1800.0)
-_RELAPSE_S: Final = 900.0
+_HOLD_S: Final = 30.0
 _MIN_KNOWN_TRIALS: Final = 50
 _MIN_KNOWN_S: Final = 10.0
 
@@ -56,9 +55,9 @@ class Detector:
         self._patience = patience
         self._usual = UsualBursts()
         self._frequency = BurstFrequency()
-        self._hits = self._trials = self._relapses = 0
+        self._hits = self._trials = 0
         self._first_s = inf
-        self._latest_s = self._ended_s = -inf
+        self._latest_s = -inf
         self._is_latest_calm = True
 
     @property
@@ -107,8 +106,6 @@ class Detector:
             self._close(burst, now_s)
             return burst
         if burst.reported_s is None and self.is_suspect and self._is_problem(burst, now_s):
-            is_relapse = now_s - self._ended_s < _RELAPSE_S
-            self._relapses = min(self._relapses + 1, len(_HOLDS_S) - 1) if is_relapse else 0
             burst.reported_s, self.is_known = now_s, True
         return None
 
@@ -143,14 +140,12 @@ class Detector:
             return True
         if burst.reported_s is None and not burst.excess:
             return True
-        hold_s = CALM_S if burst.reported_s is None else _HOLDS_S[self._relapses]
+        hold_s = CALM_S if burst.reported_s is None else _HOLD_S
         has_recovered = self._is_latest_calm and burst.calm_trials * burst.share >= _MISSING_HITS
         return now_s - burst.last_s >= hold_s and (has_recovered or burst.is_replaced)
 
     def _close(self, burst: Burst, now_s: float) -> None:
         self.burst = None
-        if burst.reported_s is not None:
-            self._ended_s = now_s
         if burst.peak_excess >= _MIN_EXCESS:
             self._frequency.add(self._hits, self._trials)
         if weight := self._weigh(burst):

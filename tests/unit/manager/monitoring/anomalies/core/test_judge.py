@@ -124,12 +124,20 @@ def test_problem_ends_after_half_a_minute_below_half_the_limit(web):
     assert web.serve(5, count()) == set()
 
 
-def test_recurring_problem_does_not_flap(web):
+def test_short_pauses_do_not_end_a_problem(web):
     for _ in range(30):
         web.serve(60, count(errors=20))
-        web.serve(100, count())
+        web.serve(25, count())
 
-    assert web.events == ["+errors", "-errors", "+errors"]
+    assert web.events == ["+errors"]
+
+
+def test_each_repaired_fault_ends_and_the_next_has_its_own_start(web):
+    for _ in range(5):
+        start_s = web.now_s
+        assert web.serve(60, count(errors=20)) == {"errors"}
+        assert web.judge.errors.detector.problem.start_s > start_s
+        assert web.serve(35, count()) == set()
 
 
 def test_frequent_short_bursts_add_up_to_a_problem(web):
