@@ -62,6 +62,7 @@ def explain(shop, name, reasons, *texts):
 
     def find_explained():
         for problem in list_problems(shop, name):
+            print(problem["Reason"], problem["Message"])
             if problem["Reason"] in reasons.split():
                 output = shop.run("skep status || true") + shop.run(problem["Command"])
                 print(output)
@@ -169,7 +170,7 @@ def test_queue_that_was_scaled_to_zero(shop):
 def test_failing_health_check(shop):
     check = "--health-cmd 'echo the queue is stuck; exit 1' --health-interval 1s"
     with worker_fault(shop, "exec shop worker", check):
-        explain(shop, "shop_worker", "unhealthy crash-loop", "the queue is stuck")
+        explain(shop, "shop_worker", "start-delayed unhealthy", "the queue is stuck")
 
 
 def test_lost_node(shop):

@@ -55,6 +55,7 @@ SLOW_START_NS: Final = 5 * MINUTE_NS
 _SLOW_START_MESSAGE: Final = "not started after five minutes"
 _DELAYED_START_NS: Final = 12 * SECOND_NS
 """Warn about a task that no node has accepted after this time. An image pull may take longer."""
+_START_REASONS: Final = ("starting", "start-delayed", "slow-start")
 _LEVELS: Final = tuple(Level)
 # Task errors are plain text, so image errors are recognized by keyword.
 _IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
@@ -185,7 +186,7 @@ def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
 
 
 def _suggest_command(service: Service, cause: _UnfilledSlotCause) -> str:
-    if cause.log_task_id:
+    if cause.log_task_id and cause.reason not in _START_REASONS:
         return f"skep service logs --tail 20 {cause.log_task_id}"
     if cause is _DEPENDENCY_EXITED:
         return f"docker service update --force {service.spec.Name}"
@@ -281,14 +282,17 @@ def _describe_start(view: View, newest: Task, now_ns: int) -> _UnfilledSlotCause
         return _UnfilledSlotCause("image", f"a task {newest.status.Err}")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
     waited_ns = now_ns - max(newest.meta.created_ns, newest.start_ns)
+    # A task stays in this state until its health check passes, whose output then has the cause.
+    task_id = newest.id if newest.status.State is TaskState.STARTING else ""
     if waited_ns >= SLOW_START_NS:
-        return _UnfilledSlotCause("slow-start", f"{_SLOW_START_MESSAGE}: {state}")
+        message = f"{_SLOW_START_MESSAGE}: {state}"
+        return _UnfilledSlotCause("slow-start", message, log_task_id=task_id)
     is_due = TaskState.READY < newest.desired_state <= TaskState.COMPLETE
     if is_due and waited_ns >= _DELAYED_START_NS and newest.status.State <= TaskState.ASSIGNED:
         if node is not None and newest.status.State is TaskState.ASSIGNED:
             state = f"{node.display_name} has not accepted a task: check its daemon"
         return _UnfilledSlotCause("start-delayed", state, Level.WARNING)
-    return _UnfilledSlotCause("starting", state, Level.PROGRESS)
+    return _UnfilledSlotCause("starting", state, Level.PROGRESS, task_id)
 
 
 def _describe_failure(task: Task, prefix: str, reason: str) -> _UnfilledSlotCause:
