@@ -62,10 +62,9 @@ def explain(shop, name, reasons, *texts):
 
     def find_explained():
         for problem in list_problems(shop, name):
-            print(problem["Reason"], problem["Message"])
             if problem["Reason"] in reasons.split():
                 output = shop.run("skep status || true") + shop.run(problem["Command"])
-                print(output)
+                print(output)  # noqa: T201 - pytest shows it after a failure
                 if all(text in output for text in texts):
                     found.append(problem)
         return found
