@@ -1,33 +1,38 @@
-"""Receive HAProxy's log lines on a Unix socket, and pass them to the writer in a thread."""
+"""Receive HAProxy's log lines on a socket, and pass them to the writer in a thread."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import structlog
 from msgspec.structs import replace
 
+from engine.adapters.network.netns import enter_network
+from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.access_log.core.records import LogRecord
 from engine.gateway.access_log.core.sampling import Sampler
 from engine.gateway.access_log.writer import AccessLogWriter
+from engine.gateway.core.haproxy.access_log import COLLECTOR_ADDRESS
+from skep.api.errors import Internal
 from skep.process.clock import Clock
 from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
-# HAProxy makes a system call for each line until the socket is full, and then sends large blocks.
+# Each batch costs a wake-up and a thread's turn, and a full socket makes HAProxy send large blocks.
 # So the collector pauses between batches: under load, for as long as a fourth of the ring lasts.
 _SHORT_PAUSE_S: Final = 0.1
 _LONG_PAUSE_S: Final = 0.5
 _BUSY_BYTES_PER_S: Final = 100_000
 _BATCH_BYTES: Final = 1 << 20
+_SEGMENT_BYTES: Final = 1024
 _RETRY_S: Final = 1.0
 _LARGE_READ_BYTES: Final = 16 << 10
 _MAX_READ_BYTES: Final = 256 << 10
@@ -44,18 +49,22 @@ class AccessLogCollector:
         self._dropped: Counter[str] = Counter()
         self._has_dropped = asyncio.Event()
 
-    async def run(self, socket_path: Path) -> None:
-        """Collect lines until cancelled."""
+    async def run(self, namespace: Path) -> None:
+        """Collect lines in the gateway's network namespace until cancelled."""
         await finish_in_thread(self._writer.trim)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._write_dropped())
             while True:
                 try:
-                    with _listen(socket_path) as listener:
+                    with await run_in_new_thread(
+                        partial(_create_socket, namespace), socket.socket.close
+                    ) as listener:
+                        listener.bind(COLLECTOR_ADDRESS)
+                        listener.listen()
                         while True:
                             connection, _ = await asyncio.get_running_loop().sock_accept(listener)
                             group.create_task(self._collect(connection))
-                except OSError as error:
+                except (OSError, Internal) as error:
                     log.warning("gateway.log_not_collected", reason=str(error))
                     await self._clock.sleep(_RETRY_S)
 
@@ -78,6 +87,7 @@ class AccessLogCollector:
     async def _collect(self, connection: socket.socket) -> None:
         loop, buffer = asyncio.get_running_loop(), bytearray()
         pause_s, size = _SHORT_PAUSE_S, 0
+        connection.setblocking(False)  # noqa: FBT003 - it takes no keyword
         with connection:
             try:
                 while chunk := await loop.sock_recv(connection, _MAX_READ_BYTES):
@@ -92,9 +102,9 @@ class AccessLogCollector:
             finally:
                 # Keep the lines that HAProxy has already sent. It holds later ones in its ring.
                 with suppress(OSError):
-                    connection.shutdown(socket.SHUT_RD)
                     while chunk := connection.recv(_MAX_READ_BYTES):
                         buffer += chunk
+                connection.close()
                 await self._store(buffer)
 
     async def _store(self, buffer: bytearray) -> None:
@@ -119,19 +129,12 @@ def _choose_pause_s(bytes_per_s: float) -> float:
     return max(min(_BATCH_BYTES / bytes_per_s, _LONG_PAUSE_S), _SHORT_PAUSE_S)
 
 
-def _listen(path: Path) -> socket.socket:
-    """Listen at a path of any length. Its parent's parent keeps other users out."""
-    directory = os.open(path.parent, os.O_PATH | os.O_CLOEXEC)
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
-    try:
-        path.unlink(missing_ok=True)
-        listener.bind(f"/proc/self/fd/{directory}/{path.name}")
-        path.parent.chmod(0o711)
-        path.chmod(0o666)
-        listener.listen()
-    except OSError:
-        listener.close()
-        raise
-    finally:
-        os.close(directory)
+def _create_socket(namespace: Path) -> socket.socket:
+    """Create a socket in a network namespace, which the calling thread does not leave again."""
+    enter_network(namespace)
+    listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    # With loopback's large segments, Linux would grow both ends' buffers until they never fill.
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, _SEGMENT_BYTES)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2 * _LARGE_READ_BYTES)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     return listener

@@ -22,7 +22,6 @@ from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.access_log.collector import AccessLogCollector
 from engine.gateway.access_log.writer import AccessLogWriter
-from engine.gateway.core.haproxy.access_log import SOCKET_PATH
 from engine.gateway.core.haproxy.config import render_static_files
 from engine.gateway.core.haproxy.counts import (
     SHOW_TABLES,
@@ -119,7 +118,7 @@ class HaProxy:
                 wait_first(
                     self._watch(),
                     self._dead_connections.run(self._namespace),
-                    self._collector.run(self._directory / SOCKET_PATH),
+                    self._collector.run(self._namespace),
                 )
             )
 

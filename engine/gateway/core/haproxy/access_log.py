@@ -16,10 +16,13 @@ from typing import Final
 
 from engine.gateway.core.haproxy.counting import COUNT_END, REQUEST_KEY
 from engine.gateway.core.haproxy.entries import ROUTES
+from engine.gateway.core.haproxy.slots import FIRST_PORT
 
-_SOCKET: Final = "access.sock"
-SOCKET_PATH: Final = f"empty/{_SOCKET}"
-"""The daemon's socket. HAProxy's worker has the folder `empty` as its root."""
+COLLECTOR_ADDRESS: Final = ("127.0.0.1", FIRST_PORT - 1)
+"""The daemon's socket in the gateway's network namespace.
+
+It is not a Unix socket, because HAProxy 2.6 repeats a connection that fails at once in a busy loop.
+"""
 _MAX_LINE_BYTES: Final = 2048
 
 RING: Final = f"""\
@@ -27,9 +30,9 @@ ring access
 format raw
 maxlen {_MAX_LINE_BYTES}
 size {4 << 20}
-timeout connect 5s
+timeout connect 1s
 timeout server 24d
-server daemon unix@/{_SOCKET}
+server daemon {COLLECTOR_ADDRESS[0]}:{COLLECTOR_ADDRESS[1]}
 """
 
 # Without the number of bytes, a line would be written at the head of the response.

@@ -12,7 +12,9 @@ def build_line(outcome="web,--,200", server="t1:10.0.0.2:80:h1", reason="-", res
 
 
 def test_line_of_a_rollout_has_its_service_and_task():
-    record = parse_line(build_line("web/p1/canary,--,200", rest="GET {A.test:8080} /a#20b;id=7"))
+    record = parse_line(
+        build_line("web/p1/canary,--,200", rest="GET {ann:pw@A.test:8080} /a#20b;id=7")
+    )
 
     assert record == LogRecord(
         1700000000000001, "web", "t1", "::1", "GET", "a.test", "/a%20b", 200, 12, 345
