@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import struct
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
@@ -136,5 +137,7 @@ def _create_socket(namespace: Path) -> socket.socket:
     # With loopback's large segments, Linux would grow both ends' buffers until they never fill.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, _SEGMENT_BYTES)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2 * _LARGE_READ_BYTES)
+    # Close with a reset: after a plain close, HAProxy 3.0 would still send lines, and lose them.
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     return listener

@@ -132,9 +132,6 @@ async def test_proxy_serves_without_the_daemon_and_the_log_says_what_it_lost(har
     await wait_for_entries(harness, 1)
     await harness.proxy.detach()
 
-    # HAProxy 3.0 notices only by the loss of a line that the daemon has gone.
-    await harness.get("/probe")
-    await harness.api.run(["show info"])
     assert await harness.get("/away") == "a"
     # 2,500 lines of 2 KiB are more than the ring holds.
     head = b"GET /" + b"\xff" * 700 + b" HTTP/1.1\r\nHost: unknown.test\r\n\r\n"
