@@ -38,6 +38,7 @@ TYPES_OUTSIDE_RESPONSES = {
     *("AuthConfig", "ContentVersion", "GroupChange", "LoadManifestItem"),  # parts of requests
     *("NetworkingConfig", "StackSpec", "TokenSpec", "UserSpec", "_UpdateConfig"),
     *("KeptLogSelector", "LogOptions"),  # of managers' requests to nodes
+    *("TaskTraffic", "TrafficReport"),  # of heartbeats
     *("LoginProvider", "LoginResponse"),  # of public operations
     *("UnlockKeyResponse", "UserStatus"),  # for administrators
 }
