@@ -148,9 +148,10 @@ def render_slot_file(slot: RouteSlot) -> str:
             path = certificate_path(certificate_id)
             lines.append(" ".join((f"#{CERTIFICATE_LIST}", path, *certificate.names)))
     for backend, servers in build_servers(slot).items():
-        lines += [f"backend {backend}", render_sticky_rule(backend)]
+        lines.append(f"backend {backend}")
         lines += [trailers.FILTER] if needs_trailer_filter(backend) else []
         lines += RETRYABLE_SETTINGS if is_retryable_backend(backend) else ()
+        lines.append(render_sticky_rule(backend))  # HAProxy warns of request rules after this one
         lines += [f"server {name} {settings}" for name, settings in servers.items()]
     return "\n".join(lines) + "\n"
 
