@@ -54,6 +54,7 @@ _RUNS: Final = MinRelease("0.4.0", "one-off tasks and runs of jobs")
 _IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
 _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of volumes")
 _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
+_KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
 _ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
 # fmt: off
@@ -156,7 +157,7 @@ SKEP_OPERATIONS: Final = (
 
     Operation("KeptLogList", "GET /cluster/kept-logs", "logs", "service", MANAGER, level=FILTERED),
     Operation("KeptLogLines", "GET /cluster/kept-logs/{name}/lines", "logs", "service", MANAGER, STREAM, level=FILTERED),
-    Operation("KeptLogDelete", "DELETE /cluster/kept-logs", "delete", "service", MANAGER, level=FILTERED),
+    Operation("KeptLogDelete", "DELETE /cluster/kept-logs", "delete", "service", MANAGER, level=FILTERED, since=_KEPT_LOGS),
     Operation("NodeKeptLogList", "GET /skep/kept-logs", "logs", "service", EVERY_NODE),
     Operation("NodeLastLines", "GET /skep/kept-logs/last-lines", "logs", "service", EVERY_NODE),
     Operation("NodeKeptLogDelete", "DELETE /skep/kept-logs", "delete", "service", EVERY_NODE),
