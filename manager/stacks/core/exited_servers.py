@@ -41,6 +41,12 @@ def has_exited_server(view: View | Transaction, service: Service, now_ns: int) -
     return any(is_exited_server(view, service, task) for task in tasks)
 
 
+def has_run_as_server(task: Task) -> bool:
+    """Return whether an ended task ran for long, and would have been restarted after a failure."""
+    is_long = task.running_ns > 0 and task.ended_ns - task.running_ns >= _LONG_RUN_NS
+    return is_long and restart_policy(task.spec).condition is not RestartCondition.NONE
+
+
 def is_exited_server(view: View | Transaction, service: Service, task: Task) -> bool:
     """Return whether a task that exited with code 0 was a server that other services depend on.
 
@@ -53,7 +59,7 @@ def is_exited_server(view: View | Transaction, service: Service, task: Task) -> 
         return False
     stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
     conditions = {dependency.condition for dependency in list_dependencies_on(view, service)}
-    if conditions and task.ended_ns - task.running_ns >= _LONG_RUN_NS:
+    if conditions and has_run_as_server(task):
         return True
     return Condition.HEALTHY in conditions and any(
         revision.state.is_final and task.running_ns < revision.meta.updated_ns < task.ended_ns

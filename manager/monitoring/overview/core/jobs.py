@@ -1,23 +1,29 @@
-"""Findings about a job's failed runs, read from the tasks that its history keeps."""
+"""Findings about a job's failed and overdue runs, read from the tasks that its history keeps."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from msgspec import Struct
 
 from manager.monitoring.overview.core.crashes import describe_error
 from manager.monitoring.overview.core.recent_changes import WINDOW_NS
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
+from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.draft import get_slot_key
 from manager.reporting.finding import format_span
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
-from skep.process.times import DAY_NS
+from skep.process.times import DAY_NS, MINUTE_NS
+
+_MIN_OVERDUE_NS: Final = 10 * MINUTE_NS
+_OVERDUE_FACTOR: Final = 3
 
 
 class FailedRuns(Struct, frozen=True):
@@ -72,6 +78,26 @@ def check_scheduled_job(reporter: ServiceReporter) -> Iterator[Finding]:
         started_ns=runs.started_ns,
         window_ns=runs.window_ns,
     )
+
+
+def check_overdue_run(reporter: ServiceReporter) -> Iterator[Finding]:
+    """Report a run that has outlasted its schedule, and takes far longer than earlier runs."""
+    tasks, now_ns = reporter.view.tasks.by(service=reporter.service.id), reporter.now_ns
+    running = [task for task in tasks if task.status.State is TaskState.RUNNING and task.running_ns]
+    if (task := min(running, key=lambda task: task.running_ns, default=None)) is None:
+        return
+    completed = (t for t in tasks if t.status.State is TaskState.COMPLETE and t.running_ns)
+    usual_ns = max((t.ended_ns - t.running_ns for t in completed), default=0)
+    if now_ns - task.running_ns < max(_MIN_OVERDUE_NS, _OVERDUE_FACTOR * usual_ns):
+        return
+    try:
+        schedule = parse_schedule(reporter.service.spec)
+    except InvalidSpec:  # the job's status reports this
+        return
+    if schedule is not None and 0 < schedule.next_ns(task.running_ns) <= now_ns:
+        message = f"its run has lasted {format_span(now_ns - task.running_ns)}, past the next one"
+        message += f"; earlier runs took up to {format_span(usual_ns)}" if usual_ns else ""
+        yield reporter.report(Level.WARNING, "job-overdue", message, task_id=task.id)
 
 
 def _has_failed(task: Task) -> bool:

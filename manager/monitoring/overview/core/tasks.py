@@ -14,7 +14,11 @@ from manager.monitoring.overview.core.crashes import (
     describe_error,
     list_tasks_with_crashes,
 )
-from manager.monitoring.overview.core.jobs import check_scheduled_job, find_failed_runs
+from manager.monitoring.overview.core.jobs import (
+    check_overdue_run,
+    check_scheduled_job,
+    find_failed_runs,
+)
 from manager.monitoring.overview.core.recent_changes import WINDOW_NS
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.orchestrator.claims.core.placement import (
@@ -34,8 +38,12 @@ from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.orchestrator.core.updater import is_updating
 from manager.orchestrator.drain.core.lifecycle import is_healthy
-from manager.reporting.finding import FindingSubject, suggest_ps_command
-from manager.stacks.core.exited_servers import is_exited_server
+from manager.reporting.finding import FindingSubject, format_span, is_recent, suggest_ps_command
+from manager.stacks.core.exited_servers import (
+    has_run_as_server,
+    is_exited_server,
+    list_completed_tasks,
+)
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.service import Service
@@ -92,6 +100,9 @@ def check_tasks(
     has_error = any(finding.Level is Level.ERROR for finding in findings)
     if service.job is not None and SCHEDULE.is_set(service.spec.Labels) and not has_error:
         yield from check_scheduled_job(reporter)
+        yield from check_overdue_run(reporter)
+    if not findings and not are_slots_filled:
+        yield from _check_late_exits(reporter)
     if any(finding.Reason == "crash-loop" for finding in findings):
         return
     if slot_counts is None:
@@ -104,6 +115,20 @@ def check_tasks(
     for finding in check_crashes(reporter, tasks) if tasks else ():
         if finding.Reason == "crash-loop" or not has_exit:  # do not report the same crash twice
             yield finding
+
+
+def _check_late_exits(reporter: ServiceReporter) -> Iterator[Finding]:
+    """Report a service that may exit, such as a worker, if it has done so after a long run."""
+    now_ns = reporter.now_ns
+    for task in list_completed_tasks(reporter.view, reporter.service, now_ns):
+        if has_run_as_server(task) and is_recent(task.ended_ns, now_ns):
+            message = f"task {task.slot_name} has exited with 0 after "
+            message += format_span(task.ended_ns - task.running_ns)
+            message += "; `restart: always` would restart it"
+            yield reporter.report(
+                Level.WARNING, "exited", message, task_id=task.id, started_ns=task.ended_ns
+            )
+            return
 
 
 def _check_slots(
@@ -263,11 +288,13 @@ def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) ->
     last_ended = max(
         (task for task in tasks if task.ended_ns), key=lambda task: task.ended_ns, default=None
     )
+    is_looping = newest.consecutive_early_exits >= CRASH_LOOP_EXITS
     is_restart = newest.attempt > 0 or last_ended is newest
     if last_ended is not None and is_restart and last_ended.status.State in _FAILED_STATES:
-        if newest.consecutive_early_exits >= CRASH_LOOP_EXITS:
-            return _describe_failure(last_ended, "crash loop", "crash-loop")
-        return _describe_failure(last_ended, "restarting", "exited")
+        prefix, reason = ("crash loop", "crash-loop") if is_looping else ("restarting", "exited")
+        return _describe_failure(last_ended, prefix, reason)
+    if last_ended is None and is_looping:
+        return _UnfilledSlotCause("crash-loop", "crash loop; the task history keeps no ended task")
     return _describe_start(view, newest, now_ns)
 
 

@@ -146,6 +146,19 @@ def test_setup_that_ends_after_its_deploy_has_done_its_work(
     assert (_list_problems(shop), plan.Changes, plan.Hazards) == ([], [], [])
 
 
+@pytest.mark.parametrize(("after_s", "reasons"), [(30, []), (300, ["exited"])])
+def test_worker_that_ends_after_a_long_run_is_a_warning(shop, after_s, reasons):
+    labels, policy = {MAY_EXIT.name: "auto"}, RestartPolicy(Condition="on-failure")
+    shop.deploy(stack(service("db", "db", replicas(1), labels=labels, restart=policy)))
+
+    _end_database(shop, after_s)
+
+    observed = Observations(has_leader=True, voters=[], gateway_reports={})
+    problems = build_overview(shop.view, observed, shop.clock.now_ns()).Problems
+    own = [(f.Level, f.Reason) for f in problems if f.Name == "shop_db"]
+    assert own == [("warning", reason) for reason in reasons]
+
+
 def test_rollback_does_not_restart_a_service_because_it_was_restarted(shop: Shop) -> None:
     shop.deploy(stack(service("db"), service("web")))
     spec = shop.get("db").spec

@@ -1,9 +1,10 @@
 """Findings about the crashes before a running task."""
 
 import pytest
+from msgspec.structs import replace
 
 from skep.api.types.resources import Limit, ResourceRequirements
-from skep.api.types.tasks import TaskSpec, TaskState
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 
 LIMITED = TaskSpec(Resources=ResourceRequirements(Limits=Limit(MemoryBytes=64 << 20)))
 OOM = "task: non-zero exit (137): out of memory"
@@ -84,3 +85,14 @@ async def test_slow_loop_of_kills_is_one_error_with_the_limit(shop):
 
     assert (finding.Level, finding.Reason, finding.TaskID) == ("error", "crash-loop", "t3")
     assert finding.Message.endswith("out of memory (its limit is 64 MiB)")
+
+
+async def test_crash_loop_is_reported_without_any_ended_task(shop):
+    task = await shop.add_service("web")
+    await shop.put(
+        replace(task, status=TaskStatus(State=TaskState.READY), consecutive_early_exits=3)
+    )
+
+    (finding,) = shop.list_problems()
+
+    assert (finding.Level, finding.Reason) == ("error", "crash-loop")

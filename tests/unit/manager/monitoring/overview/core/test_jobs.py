@@ -43,3 +43,19 @@ async def test_any_change_since_the_last_success_is_named(shop):
     (finding,) = shop.list_problems()
 
     assert finding.After == "the update of service nightly (revision 2), 12 h earlier"
+
+
+async def test_hung_run_is_reported_once_the_next_is_due(shop):
+    task = await start_run(shop, 1)
+    assert shop.list_problems() == []
+
+    shop.wait(25 * 3600)
+    (finding,) = shop.list_problems()
+    await shop.end(task, state=TaskState.COMPLETE)
+
+    assert (finding.Reason, finding.TaskID) == ("job-overdue", task.id)
+    assert finding.Message == "its run has lasted 25 h, past the next one"
+    assert shop.list_problems() == []
+    await start_run(shop, 2)
+    shop.wait(25 * 3600)
+    assert shop.list_problems() == []
