@@ -1,14 +1,16 @@
-"""Build a service's maintenance page, from its text or from a config."""
+"""Build a service's maintenance page, from its text or from a config, and report that it shows."""
 
 from __future__ import annotations
 
 import html
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
 import msgspec
 
 from manager.gateway.core.htpasswd import decode_text
+from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
@@ -23,6 +25,7 @@ from skep.api.labels.table.http_options import (
     MAINTENANCE_TEXT,
 )
 from skep.api.types.http_options import MAX_PAGE_BYTES, MaintenancePage
+from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.times import SECOND_NS
 
@@ -115,3 +118,13 @@ def _parse_page(config: Config) -> tuple[bytes, str]:
     except (msgspec.DecodeError, RecursionError):
         return body, _HTML
     return body, "application/json"
+
+
+def check_maintenance(service: Service) -> Iterator[Finding]:
+    """Report a service in maintenance, whose 503 responses count as no errors."""
+    if HTTP_MAINTENANCE.read(service.spec.Labels):
+        name = service.spec.Name
+        message = "in maintenance: the gateway answers its clients with 503"
+        command = f"docker service update --label-add {HTTP_MAINTENANCE}=false {name}"
+        subject = FindingSubject("service", name)
+        yield subject.report(FindingLevel.PROGRESS, "maintenance", message, command)

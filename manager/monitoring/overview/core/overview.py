@@ -14,6 +14,7 @@ from manager.access.admission.core import violations
 from manager.access.core.findings import check_access, check_audit_log, check_socket
 from manager.access.oidc.core.providers import check_providers
 from manager.data.status.core.findings import check_data, list_advice
+from manager.gateway.core.maintenance import check_maintenance
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.findings import check_node_problems, check_paths
 from manager.identity.core.keyring import check_signing_keys
@@ -203,6 +204,7 @@ def _check_service(
     if slot_counts is None or slot_counts.has_running_errors:
         yield from summaries.compute("credentials", service, check_credentials)
     yield from check_socket(view, service)
+    yield from check_maintenance(service)
     yield from check_update(view, service, now_ns)
 
 

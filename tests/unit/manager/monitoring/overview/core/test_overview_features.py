@@ -157,3 +157,12 @@ async def test_root_with_a_short_rsa_key_is_accepted_with_a_warning() -> None:
     assert [entry["event"] for entry in logs] == ["ca.weak_root"]
     assert summarize([finding]) == ["warning weak-root"]
     assert "RSA key of 1024 bits" in finding.Message
+
+
+async def test_service_in_maintenance_is_listed_among_the_changes(shop):
+    await shop.add_service("web")
+    service = shop.cluster.store.view().services.require("web")
+    labels = {"skep.http.port": "80", "skep.http.maintenance": "true"}
+    await shop.put(replace(service, spec=replace(service.spec, Labels=labels)))
+
+    assert [(f.Name, f.Reason) for f in shop.inspect().Changes] == [("web", "maintenance")]
