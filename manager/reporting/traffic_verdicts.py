@@ -45,6 +45,8 @@ class TrafficVerdicts:
     """
 
     def __init__(self) -> None:
+        self.is_warming_up = False
+        """A new leader has had no time yet to find the problems of earlier traffic again."""
         self.listeners: list[Callable[[], None]] = []
         self._problems: dict[str, tuple[TrafficProblem, ...]] = {}
         self._known: dict[str, frozenset[str]] = {}

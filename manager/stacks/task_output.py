@@ -54,7 +54,13 @@ async def read_failed_tasks(
 
 
 async def read_output(
-    open_stream: OpenStream, clock: Clock, view: View, task: Task, tail: int, timeout_s: float
+    open_stream: OpenStream,
+    clock: Clock,
+    view: View,
+    task: Task,
+    tail: int,
+    timeout_s: float,
+    since_s: int = 0,
 ) -> TaskOutput:
     """Return a task's last `tail` lines, not yet masked, or the reason why they are missing."""
 
@@ -62,16 +68,19 @@ async def read_output(
         await clock.sleep(timeout_s)
         return TaskOutput(problem=f"its log is missing: no response within {timeout_s:g} s")
 
-    return await wait_first(_read_output(open_stream, view, task, tail), time_out())
+    return await wait_first(_read_output(open_stream, view, task, tail, since_s), time_out())
 
 
-async def _read_output(open_stream: OpenStream, view: View, task: Task, tail: int) -> TaskOutput:
+async def _read_output(
+    open_stream: OpenStream, view: View, task: Task, tail: int, since_s: int
+) -> TaskOutput:
     if not is_up(view.nodes.get(task.node_id)):
         return TaskOutput(problem="its log is missing: the node is down")
     health = b""
     try:
         health = _parse_health(await _get(open_stream, task, "json"))
-        log = await _get(open_stream, task, "logs", f"stdout=1&stderr=1&tail={tail}")
+        query = f"stdout=1&stderr=1&tail={tail}" + (f"&since={since_s}" if since_s else "")
+        log = await _get(open_stream, task, "logs", query)
     except NotFound:
         return await _read_kept_output(open_stream, view, task)
     except SkepError as error:

@@ -33,6 +33,8 @@ from skep.process.time_slice import TimeSlice, iter_batches
 from skep.process.times import SECOND_NS
 
 _INTERVAL_S: Final = 1.0
+_WARM_UP_ROUNDS: Final = 15
+_RECENT_S: Final = 120.0
 _ROUNDS_PER_PRUNE: Final = 60
 _ATTRIBUTION_WINDOW_S: Final = 60.0
 # Attribution visits all tasks of a service, so it is repeated less often for a large one.
@@ -75,6 +77,13 @@ class AnomalyLoop:
 
     async def run(self) -> None:
         """Judge the services every second, until cancelled."""
+        self._verdicts.is_warming_up = self._has_recent_requests()
+        try:
+            for _ in range(_WARM_UP_ROUNDS):
+                await self._clock.sleep(_INTERVAL_S)
+                await self.judge_services()
+        finally:
+            self._verdicts.is_warming_up = False
         while True:
             for _ in range(_ROUNDS_PER_PRUNE):
                 await self._clock.sleep(_INTERVAL_S)
@@ -106,6 +115,13 @@ class AnomalyLoop:
         for service_id in [id_ for id_ in self._services if id_ not in services]:
             del self._services[service_id]
             self._verdicts.put(service_id, (), frozenset())
+
+    def _has_recent_requests(self) -> bool:
+        since_s = self._clock.now_ns() / SECOND_NS - _RECENT_S
+        steps = [s for s in self._traffic.history.list_steps(FINE_STEP_S) if s.start_s >= since_s]
+        return any(
+            sum_counters(steps, service.id) for service in self._store.view().services.scan()
+        )
 
     def _read_past(self, service_id: str) -> Past:
         """Return a service's steps from before this term, at the finest resolution that is kept."""
@@ -178,7 +194,7 @@ def _describe(
         message = describe_errors(suspicion.burst, judge.baseline, *details)
     else:
         reason, level, slow_ms = SLOW_RESPONSES, Level.WARNING, judge.baseline.slow_ms
-        message = describe_latency(suspicion.burst, judge.baseline, *details)
+        message = describe_latency(suspicion.burst, judge.baseline, judge.abandoned, *details)
     duration_s = suspicion.burst.last_s - suspicion.started_s
     return TrafficProblem(
         reason=reason,

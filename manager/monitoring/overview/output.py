@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.excerpts import select_lines
-from manager.reporting.traffic_verdicts import SLOW_RESPONSES
+from manager.reporting.traffic_verdicts import SLOW_RESPONSES, TRAFFIC_REASONS
 from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
 from manager.stacks.task_output import read_output
 from manager.state.core.query import View
@@ -20,12 +20,14 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.types.overview import Finding, Overview
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
+from skep.process.times import SECOND_NS, from_api_time
 
 MAX_FINDINGS: Final = 10
 """Only the most urgent findings get output."""
 TIMEOUT_S: Final = 2.0
 
 _SEARCHED_LINES: Final = 500
+_SINCE_MARGIN_S: Final = 10
 
 
 async def add_output(
@@ -44,13 +46,21 @@ async def add_output(
     problems = [*overview.Problems]
 
     async def fill(index: int, task: Task) -> None:
-        output = await read_output(open_stream, clock, view, task, _SEARCHED_LINES, TIMEOUT_S)
+        limits = _SEARCHED_LINES, TIMEOUT_S, _choose_since_s(problems[index])
+        output = await read_output(open_stream, clock, view, task, *limits)
         # Masking needs all of the task's secrets, also those that the user may not list.
         arguments = view.unfiltered, problems[index], task, output
         problems[index] = await asyncio.to_thread(_with_output, *arguments)
 
     await asyncio.gather(*(fill(index, task) for index, task in readable))
     return replace(overview, Problems=problems)
+
+
+def _choose_since_s(finding: Finding) -> int:
+    """Return the time before which a running task's lines may be about an earlier fault."""
+    if finding.Reason not in TRAFFIC_REASONS or not finding.Since:
+        return 0
+    return from_api_time(finding.Since) // SECOND_NS - _SINCE_MARGIN_S
 
 
 def _may_read_logs(view: View, rights: Rights | Unrestricted, task: Task) -> bool:

@@ -13,7 +13,7 @@ class Alert(Struct, frozen=True, kw_only=True, gc=False):
     """An ongoing problem, with the fields of its finding when it began or became an error.
 
     key:           identifies the problem for as long as it lasts, even if its reason changes.
-    is_recurring:  the same problem ended shortly before this one began.
+    is_recurring:  the same problem ended twice shortly before this one began.
     """
 
     key: str
@@ -48,7 +48,7 @@ class AlertQueue(StoredObject, frozen=True, kw_only=True):
     """One webhook's open alerts and undelivered notifications.
 
     service_id:  a service whose labels configure the webhook; "" for the swarm's.
-    ended_ns:    when each recent alert ended, by key.
+    ended_ns:    the last ends of each recent problem, by key.
     waiting:     the notifications that are in no request yet, oldest first.
     batch:       the notifications of the request in progress, which is the last in `batches_ns`.
     batches_ns:  when the recent requests began, for the rate limit.
@@ -60,7 +60,7 @@ class AlertQueue(StoredObject, frozen=True, kw_only=True):
 
     service_id: str = ""
     alerts: list[Alert] = field(default_factory=list)
-    ended_ns: dict[str, int] = field(default_factory=dict)
+    ended_ns: dict[str, list[int]] = field(default_factory=dict)
     waiting: list[AlertEvent] = field(default_factory=list)
     batch: list[AlertEvent] = field(default_factory=list)
     batches_ns: list[int] = field(default_factory=list)

@@ -34,6 +34,7 @@ class Finding(Struct, frozen=True, kw_only=True):
               `volume` or `repository`.
     Name:     the object's name; "" for the cluster and the gateway.
     Command:  the command to run next.
+    Since:    about when a service's problem began; "" if that is not known.
     After:    the change that came just before the problem, such as a deploy; "" if none did.
     TaskID:   the task whose log is most likely to explain the problem.
     ServiceID:
@@ -47,6 +48,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     Name: str = ""
     Message: str
     Command: str
+    Since: str = ""
     After: str = ""
     TaskID: str = ""
     ServiceID: str = ""

@@ -47,6 +47,7 @@ class TrafficStats(Struct, frozen=True, kw_only=True):
     """The requests of the last `WindowSeconds`.
 
     Errors:   requests with the status 5xx or a gRPC server error, or without a response.
+    Abandoned: further requests, whose clients gave up before the response.
     Latency…: the time until the response's headers; null without a response.
     """
 
@@ -58,6 +59,7 @@ class TrafficStats(Struct, frozen=True, kw_only=True):
     Status3xx: int
     Status4xx: int
     Status5xx: int
+    Abandoned: int = 0
     LatencyP50Ms: float | None
     LatencyP95Ms: float | None
     LatencyP99Ms: float | None

@@ -12,7 +12,7 @@ from skep.client.output.graphs import draw_graph, find_peak
 from skep.client.output.terminal import colored
 
 SUMMARY_HEADINGS = ("REQ/S", "ERRORS", "P95")
-_HEADINGS = ("REQ/S", "ERRORS", "P50", "P95", "P99", "2XX", "3XX", "4XX", "5XX")
+_HEADINGS = ("REQ/S", "ERRORS", "P50", "P95", "P99", "2XX", "3XX", "4XX", "5XX", "ABANDONED")
 _HISTORY_HEADINGS = (
     *("REQ/S", "HISTORY", "PEAK"),
     *("ERRORS/S", "HISTORY", "PEAK"),
@@ -75,6 +75,7 @@ def _format_current(traffic: TrafficStats) -> tuple[str, ...]:
         _format_errors(traffic),
         *map(_format_latency, latencies),
         *map(str, statuses),
+        str(traffic.Abandoned),
     )
 
 

@@ -22,11 +22,12 @@ from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS
 MAX_ALERTS_PER_LEVEL: Final = 100
 MAX_BATCH: Final = 100
 BURST: Final = 10
-"""This many requests may follow each other at once. Then there is one a minute."""
+"""This many requests may follow each other at once, and as many more for new errors."""
 REDELIVERY_NS: Final = MINUTE_NS
 _BURST_WINDOW_NS: Final = BURST * MINUTE_NS
 _MAX_WAITING: Final = 400
 _RECURRENCE_NS: Final = HOUR_NS
+_RECURRING_ENDS: Final = 2
 _GIVE_UP_NS: Final = DAY_NS
 OVERFLOW_KEY: Final = "cluster//too-many-problems"
 
@@ -41,9 +42,15 @@ def advance(
         for key in [*alerts]
         if key in ended_keys
     ]
-    ended_ns = {key: ns for key, ns in queue.ended_ns.items() if now_ns - ns < _RECURRENCE_NS}
-    ended_ns |= {event.alert.key: now_ns for event in events}
-    events += _open_alerts(alerts, problems, ended_ns, now_ns)
+    ended_ns = {
+        key: recent_ns
+        for key, times_ns in queue.ended_ns.items()
+        if (recent_ns := [ns for ns in times_ns if now_ns - ns < _RECURRENCE_NS])
+    }
+    for key in (event.alert.key for event in events):
+        ended_ns[key] = [*ended_ns.get(key, ()), now_ns][-_RECURRING_ENDS:]
+    recurring = {key for key, times_ns in ended_ns.items() if len(times_ns) == _RECURRING_ENDS}
+    events += _open_alerts(alerts, problems, recurring, now_ns)
     waiting = [*queue.waiting, *events]
     queue = replace(
         queue,
@@ -61,7 +68,10 @@ def is_idle(queue: AlertQueue) -> bool:
 
 
 def _open_alerts(
-    alerts: dict[str, Alert], problems: Mapping[str, Finding], ended: Collection[str], now_ns: int
+    alerts: dict[str, Alert],
+    problems: Mapping[str, Finding],
+    recurring: Collection[str],
+    now_ns: int,
 ) -> Iterator[AlertEvent]:
     """Add the new problems to `alerts`, and raise the warnings that have become errors."""
     counts = Counter(alert.level for alert in alerts.values() if alert.key != OVERFLOW_KEY)
@@ -72,7 +82,7 @@ def _open_alerts(
             is_overflowing = True
         elif old is None:
             counts[finding.Level] += 1
-            alerts[key] = _build_alert(key, finding, now_ns, is_recurring=key in ended)
+            alerts[key] = _build_alert(key, finding, now_ns, is_recurring=key in recurring)
             yield AlertEvent(AlertEventType.PROBLEM, alerts[key], now_ns)
         elif old.level == Level.WARNING and finding.Level is Level.ERROR:
             alerts[key] = _build_alert(key, finding, old.since_ns, is_recurring=old.is_recurring)
@@ -114,7 +124,12 @@ def _build_overflow_alert(now_ns: int) -> Alert:
 
 def _start_batch(queue: AlertQueue, now_ns: int) -> AlertQueue:
     recent_ns = [ns for ns in queue.batches_ns if now_ns - ns < _BURST_WINDOW_NS]
-    is_limited = len(recent_ns) >= BURST and now_ns - recent_ns[-1] < MINUTE_NS
+    has_new_error = any(
+        event.alert.level == Level.ERROR and event.type is not AlertEventType.RESOLVED
+        for event in queue.waiting
+    )
+    burst = 2 * BURST if has_new_error else BURST
+    is_limited = len(recent_ns) >= burst and now_ns - recent_ns[-1] < MINUTE_NS
     if is_limited or not queue.waiting:
         return queue
     return replace(

@@ -60,6 +60,8 @@ class ProblemTracker:
 
     def __init__(self, now_s: float) -> None:
         self.confirmed: dict[str, Finding] = {}
+        self._lapsed: set[str] = set()
+        self._returned: dict[str, Finding] = {}
         self._seen_s: dict[str, tuple[float, float]] = {}
         self._blind_until_s = now_s + _WARM_UP_S - END_AFTER_S
         self._now_s = now_s
@@ -75,18 +77,25 @@ class ProblemTracker:
         for key in current:
             first_s, last_s = self._seen_s.get(key, (now_s, now_s))
             has_lapsed = last_s < min(self._now_s, now_s - END_AFTER_S)
+            if has_lapsed:
+                self._lapsed.add(key)
             self._seen_s[key] = (now_s if has_lapsed else first_s, now_s)
         self._seen_s = {
             key: seen for key, seen in self._seen_s.items() if now_s - seen[1] < LONG_END_AFTER_S
         }
         self._now_s = now_s
-        self.confirmed = {key: f for key, f in current.items() if self._is_confirmed(key, f)}
+        confirmed = {key: f for key, f in current.items() if self._is_confirmed(key, f)}
+        self._returned = {key: confirmed[key] for key in confirmed.keys() & self._lapsed}
+        self._lapsed = (self._lapsed & self._seen_s.keys()) - confirmed.keys()
+        self.confirmed = confirmed
 
     def has_ended(self, alert: Alert, *, is_certain: bool) -> bool:
-        """Return whether an alert's problem has been absent for long enough.
+        """Return whether an alert's problem has been absent for long enough, or has a new cause.
 
         is_certain:  False if the checks lack the data to rule the problem out.
         """
+        if (finding := self._returned.get(alert.key)) is not None:
+            return _name_change(finding.After) not in ("", _name_change(alert.after))
         is_doubtful = alert.is_recurring or not is_certain
         _, last_s = self._seen_s.get(alert.key, (-inf, -inf))
         absent_s = self._now_s - max(last_s, self._blind_until_s)
@@ -96,3 +105,8 @@ class ProblemTracker:
         # The judge of traffic has waited for enough evidence already.
         delay_s = 0 if finding.Reason in TRAFFIC_REASONS else _CONFIRM_AFTER_S[finding.Level]
         return self._now_s - self._seen_s[key][0] >= delay_s
+
+
+def _name_change(after: str) -> str:
+    """Return a finding's `After` without the time that ends it."""
+    return after.rpartition(", ")[0]

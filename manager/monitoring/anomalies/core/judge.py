@@ -76,6 +76,7 @@ class LatencyJudge:
         self.baseline = LatencyBaseline()
         self.detector = Detector(Patience(min_s=20.0, max_s=300.0))
         self.failing_since_s: float | None = None
+        self.abandoned = 0  # in the current burst
         self._held = LatencyBaseline()  # the responses of the current burst
         self._learning_since_s = next((end_s for end_s, c in past if c.requests), now_s)
         for end_s, latencies in _iter_chunks(past):
@@ -104,13 +105,14 @@ class LatencyJudge:
         if trials:
             self.detector.add(hits, trials, SLOW_LIMIT, now_s)
             (baseline if self.detector.burst is None else self._held).add(count.latencies)
+            self.abandoned += 0 if self.detector.burst is None else count.abandoned
 
     def decide(self, now_s: float) -> None:
         """Begin or end a problem, and learn from a burst that was none."""
         if ended := self.detector.decide(now_s):
             if ended.reported_s is None:
                 self.baseline.add(self._held.buckets)
-            self._held = LatencyBaseline()
+            self._held, self.abandoned = LatencyBaseline(), 0
         elif (burst := self.detector.problem) and self._has_become_normal(burst.start_s, now_s):
             self._learn_held()
 

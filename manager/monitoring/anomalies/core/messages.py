@@ -23,13 +23,23 @@ def describe_errors(
 
 
 def describe_latency(
-    burst: Burst, baseline: LatencyBaseline, started_s: float, outlier: str, now_s: float
+    burst: Burst,
+    baseline: LatencyBaseline,
+    abandoned: int,
+    started_s: float,
+    outlier: str,
+    now_s: float,
 ) -> str:
     """Return the message of the finding `slow-responses`."""
     limit = f"over {baseline.slow_ms} ms"
     message = _describe_burst(burst, (f"have taken {limit}", f"took {limit}"), started_s, now_s)
     message += f" (normally 95 % take up to {baseline.p95_ms} ms)"
-    return message + _describe_outlier(outlier)
+    message += _describe_outlier(outlier)
+    return (
+        f"{message}; {abandoned} got no response before their clients gave up"
+        if abandoned
+        else message
+    )
 
 
 def _describe_burst(burst: Burst, verbs: tuple[str, str], started_s: float, now_s: float) -> str:

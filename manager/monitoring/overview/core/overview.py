@@ -88,6 +88,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
     health_reports: Mapping[str, HealthReport] = {}
+    is_traffic_unjudged: bool = False
     traffic_problems: Mapping[str, Sequence[TrafficProblem]] = {}
     registry_mirrors: Sequence[str] = ()
     provider_failures: Mapping[str, str] = {}
@@ -141,6 +142,9 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     if observed.has_leader and observed.gateway_reports is None:
         message = "the leader is slow or runs an older version: some checks were skipped"
         yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep cluster status")
+    elif observed.is_traffic_unjudged:
+        message = "the leader is new, and has not judged the services' requests yet"
+        yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep top traffic")
 
 
 def _iter_checks(

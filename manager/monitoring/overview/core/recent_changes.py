@@ -80,8 +80,18 @@ class RecentChanges:
         self._list_in_stack = cache(self._read_stack)
         self._list_deploys = cache(lambda stack: list_revisions(view, stack) if stack else [])
 
-    def describe(self, service: Service, started_ns: int, window_ns: int = WINDOW_NS) -> str:
-        """Describe the last change before a problem that began at `started_ns`; "" if none fits."""
+    def describe(
+        self,
+        service: Service,
+        started_ns: int,
+        window_ns: int = WINDOW_NS,
+        *,
+        is_local: bool = False,
+    ) -> str:
+        """Describe the last change before a problem that began at `started_ns`; "" if none fits.
+
+        is_local:  the problem lies within a task, such as its memory, so no node explains it.
+        """
         stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
         own = [change for change in self._list_own(service.id) if change.kind is not _EXIT]
         others = [
@@ -90,6 +100,7 @@ class RecentChanges:
             if change.service.id != service.id and change.kind is not _CREATION
         ]
         changes = [change for change in (*own, *others) if _fits(change, started_ns, window_ns)]
+        changes = [change for change in changes if not (is_local and change.kind is _NODE)]
 
         def rank(change: _Change) -> int:
             handicap_ns = 0 if change.service.id == service.id else _OTHER_SERVICE_HANDICAP_NS
@@ -99,7 +110,7 @@ class RecentChanges:
             return ""
         age_ns = started_ns - best.time_ns
         when = f"{format_span(age_ns)} earlier" if age_ns >= SECOND_NS else "at about the same time"
-        return sanitize_line(f"{_describe_change(best, changes)}, {when}")
+        return sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
 
     def _read_stack(self, stack: str, owner: str) -> list[_Change]:
         services = [s for s in list_services(self._view, stack) if get_owner(s) == owner]
@@ -109,12 +120,14 @@ class RecentChanges:
     def _iter_changes(self, service: Service) -> Iterator[_Change]:
         view, name = self._view, service.spec.Name
         deploys = self._list_deploys(service.spec.Labels.get(NAMESPACE_LABEL, ""))
-        for time_ns, kind, text in (
-            *_iter_updates(view, service),
+        for time_ns, kind, text in _iter_updates(view, service):
+            yield _Change(kind, time_ns, text, service, _find_deploy(deploys, time_ns))
+        for time_ns, cause, text in (
             *_iter_rotations(view.secrets, service),
             *_iter_rotations(view.configs, service),
         ):
-            yield _Change(kind, time_ns, text, service, _find_deploy(deploys, time_ns))
+            deploy = None if cause is Cause.ROTATED else _find_deploy(deploys, time_ns)
+            yield _Change(_ROTATION, time_ns, text, service, deploy)
         if view.tasks.count(service=service.id) > _MAX_TASKS:
             return  # one node or task rarely matters to so large a service
         for task in view.tasks.by(service=service.id):
@@ -132,9 +145,11 @@ def _fits(change: _Change, started_ns: int, window_ns: int) -> bool:
     return -change.kind.delay_s * SECOND_NS <= started_ns - change.time_ns <= max_age_ns
 
 
-def _describe_change(change: _Change, others: Sequence[_Change]) -> str:
+def _describe_change(change: _Change, others: Sequence[_Change], started_ns: int) -> str:
     if (deploy := change.deploy) is None:
         return change.text
+    if deploy.state is DeployState.ROLLED_BACK and deploy.progress_ns <= started_ns:
+        return f"the rollback of stack {deploy.stack} from revision {deploy.number}"
     name = f"the deploy of stack {deploy.stack} (revision {deploy.number})"
     if change.kind is _ROTATION:
         return f"{change.text} in {name}"
@@ -164,14 +179,14 @@ def _iter_updates(view: View, service: Service) -> Iterator[tuple[int, _Kind, st
         yield service.meta.updated_ns, _UPDATE, f"the scaling of service {name} to 0 replicas"
 
 
-def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, _Kind, str]]:
+def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, Cause, str]]:
     for used in filter(None, map(rows.get, list_secret_and_config_ids(service.spec.TaskTemplate))):
         name = get_original_name(used)
         for record in (r for version in list_versions(rows, name) for r in version.records):
             if record.number > 1 and record.created_ns > service.meta.created_ns:
                 event = "rollback" if record.cause is Cause.ROLLBACK else "rotation"
                 text = f"the {event} of {get_kind_name(used)} {name} (version {record.number})"
-                yield record.created_ns, _ROTATION, text
+                yield record.created_ns, record.cause, text
 
 
 def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -10,6 +12,10 @@ from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.tasks import OUT_OF_MEMORY
+from skep.process.times import to_api_time
+
+_LOCAL_REASONS: Final = ("out-of-memory", "volume-full", "volume-low")
 
 
 class ServiceReporter(Struct, frozen=True):
@@ -41,5 +47,9 @@ class ServiceReporter(Struct, frozen=True):
         ref = task_id if task_id in self.view.tasks else name
         command = command or f"skep service logs --tail 20 {ref}"
         finding = FindingSubject("service", name).report(level, reason, message, command)
-        after = self.changes.describe(self.service, started_ns, window_ns) if started_ns else ""
-        return replace(finding, ServiceID=self.service.id, After=after, TaskID=task_id)
+        finding = replace(finding, ServiceID=self.service.id, TaskID=task_id)
+        if not started_ns:
+            return finding
+        is_local = reason in _LOCAL_REASONS or OUT_OF_MEMORY in message
+        after = self.changes.describe(self.service, started_ns, window_ns, is_local=is_local)
+        return replace(finding, Since=to_api_time(started_ns), After=after)

@@ -64,6 +64,7 @@ class RecentTraffic:
             Status3xx=classes["3xx"],
             Status4xx=classes["4xx"],
             Status5xx=classes["5xx"],
+            Abandoned=count.abandoned,
             LatencyP50Ms=quantile_ms(count, 0.5),
             LatencyP95Ms=quantile_ms(count, 0.95),
             LatencyP99Ms=quantile_ms(count, 0.99),

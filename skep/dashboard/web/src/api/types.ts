@@ -254,6 +254,7 @@ export interface Finding {
   Name: string;
   Message: string;
   Command: string;
+  Since: string;
   After: string;
   TaskID: string;
   ServiceID: string;
@@ -1067,6 +1068,7 @@ export interface TrafficStats {
   Status3xx: number;
   Status4xx: number;
   Status5xx: number;
+  Abandoned: number;
   LatencyP50Ms: number | null;
   LatencyP95Ms: number | null;
   LatencyP99Ms: number | null;

@@ -110,14 +110,24 @@ def test_brief_problem_and_change_in_progress_send_nothing(cluster):
     assert (cluster.requests, [*cluster.view.alert_queues]) == ([], [])
 
 
-def test_flapping_problem_is_sent_twice_at_most(cluster):
+def test_flapping_problem_is_sent_three_times_at_most(cluster):
     cluster.subscribe()
     for _ in range(10):
         cluster.show(finding(), duration_s=30)
         cluster.show(duration_s=90)
     cluster.show(duration_s=660)
 
-    assert [event for event, _ in cluster.list_events()] == 2 * ["problem", "resolved"]
+    assert [event for event, _ in cluster.list_events()] == 3 * ["problem", "resolved"]
+
+
+def test_flapping_problem_is_sent_again_if_another_change_came_before_it(cluster):
+    cluster.subscribe()
+    for number, change in enumerate(5 * ["a deploy"] + 2 * ["a rotation"]):
+        cluster.show(replace(finding(), After=f"{change}, {number} s earlier"), duration_s=30)
+        cluster.show(duration_s=90)
+
+    causes = [after for event, after in cluster.list_events(field="After") if event == "problem"]
+    assert causes[2:] == ["a deploy, 2 s earlier", "a rotation, 5 s earlier"]
 
 
 def test_warning_that_becomes_an_error_is_sent_once_more(cluster):
@@ -152,7 +162,7 @@ def test_steady_stream_of_problems_is_limited_to_a_request_a_minute_and_loses_no
         cluster.show(*findings[:count], duration_s=5)
     cluster.show(*findings)
 
-    assert len(cluster.requests) <= BURST + 6
+    assert len(cluster.requests) <= 2 * BURST + 5
     assert cluster.list_events() == [("problem", f.Name) for f in findings]
 
 

@@ -1,5 +1,7 @@
 """The loop turns gateways' reports into verdicts, and says where the errors occur."""
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
@@ -151,3 +153,28 @@ async def test_problem_ends_without_requests_once_its_task_is_replaced(leader):
     await leader.cluster.store.update(lambda tx: tx.tasks.remove("t1"))
 
     assert await stay_idle() == {}
+
+
+async def test_hung_requests_are_named(leader):
+    await leader.serve(60)
+
+    (problem,) = await leader.serve(40, t1=RequestCount(abandoned=25))
+
+    assert problem.message.endswith("; 200 got no response before their clients gave up")
+
+
+@pytest.mark.parametrize("had_requests", [True, False])
+async def test_new_leader_says_that_it_has_not_judged_earlier_traffic(leader, had_requests):
+    now_s = leader.clock.now_ns() // SECOND_NS
+    start_s = (now_s - 60) // FINE_STEP_S * FINE_STEP_S
+    rows = pack_traffic({"web": [600, 0]} if had_requests else {})
+    step = HistoryStep(step_s=FINE_STEP_S, start_s=start_s, covered_s=FINE_STEP_S, traffic=rows)
+    leader.traffic.history.add(step, now_s)
+    states, running = [], asyncio.create_task(leader.loop.run())
+
+    while leader.clock.now_ns() < (now_s + 20) * SECOND_NS:
+        await asyncio.sleep(0)
+        states.append(leader.verdicts.is_warming_up)
+    running.cancel()
+
+    assert (states[0], states[-1]) == (had_requests, False)

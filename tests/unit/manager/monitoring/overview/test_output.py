@@ -22,7 +22,7 @@ WITH_SECRET = TaskSpec(ContainerSpec=ContainerSpec(Secrets=[SecretReference(Secr
 def read_ids(monkeypatch):
     task_ids = []
 
-    async def read_output(_open_stream, _clock, _view, task, _tail, _timeout_s):
+    async def read_output(_open_stream, _clock, _view, task, _tail, _timeout_s, _since_s):
         task_ids.append(task.id)
         return TaskOutput(b"cannot log in with hunter22\x1b[2J\n", health=b"refused")
 

@@ -40,8 +40,8 @@ def squeeze(lines):
 
 def test_row_has_rate_errors_latency_statuses_and_note():
     assert squeeze(format_traffic([replace(WEB, TrafficReason="why")], has_history=False)) == [
-        "SERVICE REQ/S ERRORS P50 P95 P99 2XX 3XX 4XX 5XX NOTE",
-        "web 20 20% 2.5ms 49ms 1.2s 950 0 10 240 why",
+        "SERVICE REQ/S ERRORS P50 P95 P99 2XX 3XX 4XX 5XX ABANDONED NOTE",
+        "web 20 20% 2.5ms 49ms 1.2s 950 0 10 240 0 why",
     ]
 
 

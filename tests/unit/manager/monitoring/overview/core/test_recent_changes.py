@@ -136,3 +136,12 @@ async def test_crash_loop_is_dated_by_its_first_crash(shop):
     assert {finding.After for finding in shop.list_problems()} == {
         "the rotation of secret password (version 2), 2 min earlier"
     }
+
+
+async def test_deploy_that_was_rolled_back_before_the_problem_is_named_as_a_rollback(shop):
+    deploy = await shop.put(StackRevision(id="shop.7", stack="shop", number=7))
+    await update(shop, "db")
+    ended = replace(deploy, state=DeployState.ROLLED_BACK, progress_ns=shop.cluster.now_ns)
+    await shop.put(ended)
+
+    assert describe(shop) == "the rollback of stack shop from revision 7, 12 s earlier"
