@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.orchestrator.core.crash_loops import MAX_CRASHES
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
@@ -35,6 +36,7 @@ DOUBT_NS: Final = MINUTE_NS
 """How long a single crash holds a release back."""
 
 _MEMORY_NS: Final = HOUR_NS
+_MAX_PAUSE_NS: Final = 10 * MINUTE_NS
 _OUTLAST_FACTOR: Final = 3
 _MAX_ERROR_LENGTH: Final = 200  # as in `CrashCount.error`
 _OUT_OF_MEMORY: Final = "out of memory"
@@ -60,6 +62,10 @@ class _Crashes(Struct, frozen=True, kw_only=True):
         is_confirmed = self.is_serious and now_ns >= self.first_ns + OUTAGE_DETECTION_NS
         return is_confirmed or self.error.endswith(_OUT_OF_MEMORY)
 
+    def is_looping(self, now_ns: int) -> bool:
+        pause_ns = min(max(_OUTLAST_FACTOR * self.run_ns, DOUBT_NS), _MAX_PAUSE_NS)
+        return self.count >= MAX_CRASHES and now_ns < self.last_ns + pause_ns
+
     def describe(self) -> str:
         if self.count > 1:
             return f"its tasks keep failing: {self.error}"
@@ -67,13 +73,18 @@ class _Crashes(Struct, frozen=True, kw_only=True):
 
 
 def judge_crashes(
-    view: View | Transaction, revision: StackRevision, service: Service, now_ns: int
+    view: View | Transaction,
+    revision: StackRevision,
+    service: Service,
+    now_ns: int,
+    specs: Sequence[TaskSpec] = (),
 ) -> Verdict:
     """Return a failure, a doubt (`inconclusive`), or the passing verdict for a service's tasks.
 
     The update policy's MaxFailureRatio sets how many slots may crash; by default, none.
+    specs:  the specs of the tasks to judge; by default, the service's own.
     """
-    tasks, specs = view.tasks.by(service=service.id), [service.spec.TaskTemplate]
+    tasks, specs = view.tasks.by(service=service.id), specs or [service.spec.TaskTemplate]
     known = revision.known_failures.get(service.spec.Name, ())
     since_ns = max(revision.meta.created_ns, now_ns - _MEMORY_NS)
     if not _list_crashes(tasks, specs, since_ns, known):
@@ -92,15 +103,18 @@ def judge_crashes(
 
 
 def list_ongoing_errors(view: View | Transaction, service: Service, now_ns: int) -> list[str]:
-    """Return the errors with which a service keeps crashing before a deploy replaces its tasks."""
+    """Return the errors with which a service keeps crashing before a deploy replaces its tasks.
+
+    Such an error excuses the new tasks, and its text says little. So only a crash loop counts, and
+    only while its next crash is due.
+    """
     tasks = view.tasks.by(service=service.id)
     specs = [task.spec for task in tasks if task.desired_state <= TaskState.RUNNING]
     return sorted(
         {
             slot.error
             for slot in _list_crashes(tasks, specs, now_ns - _MEMORY_NS, ())
-            if slot.is_serious
-            and now_ns < slot.last_ns + max(_OUTLAST_FACTOR * slot.run_ns, DOUBT_NS)
+            if slot.is_looping(now_ns)
         }
     )
 

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.updater import has_unfinished_update
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.crashes import DOUBT_NS, judge_crashes, list_ongoing_errors
 from manager.rollouts.core.machine import Verdict
 from manager.rollouts.core.outages import (
@@ -32,14 +33,17 @@ from manager.stacks.core.members import take_snapshot, with_network_names
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.rollout import FULL_SHARE, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.stacks import list_services
 from skep.api.compatibility import WHOLE_RELEASES
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.overview import FindingLevel
 from skep.api.types.stacks import WatchState
+from skep.api.types.tasks import TaskSpec
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 TrafficProblems: TypeAlias = Mapping[str, Sequence[TrafficProblem]]
@@ -180,13 +184,36 @@ def _iter_verdicts(
     problems: TrafficProblems,
     now_ns: int,
 ) -> Iterator[Verdict]:
-    # An update in the period is a rotation or a restart, and has its own failure action.
-    if service.job is not None or has_unfinished_update(service):
+    if service.job is not None:
         return
     if service.spec.Name in revision.inherited_names or AUTO_ROLLBACK.read(service.spec.Labels):
-        yield judge_crashes(view, revision, service, now_ns)
+        yield judge_crashes(view, revision, service, now_ns, _list_judged_specs(view, service))
         if problem := _find_errors(problems, service):
             yield _judge_errors(view, revision, service, problem, now_ns)
+
+
+def _list_judged_specs(view: View | Transaction, service: Service) -> list[TaskSpec]:
+    """Return the specs of the release's tasks. An update in the period is a rotation or a restart.
+
+    A canary's crash aborts its own rollout, which takes a wrong value back.
+    """
+    if rollout := active_rollout(view, service.id):
+        return [stable_service(view, service, rollout).spec.TaskTemplate]
+    previous = service.previous_spec if has_unfinished_update(service) else None
+    specs = filter(None, (service.spec, previous))
+    return [spec.TaskTemplate for spec in specs if is_same_release(spec, service.spec)]
+
+
+def _began_with_canary(view: View | Transaction, service: Service, problem: TrafficProblem) -> bool:
+    """Return whether errors point to a rotation's canary. A rollback would spread its value."""
+    rollout, task = active_rollout(view, service.id), view.tasks.get(problem.task_id)
+    return (
+        rollout is not None
+        and task is not None
+        and rollout.share < FULL_SHARE
+        and problem.started_ns >= rollout.attempt_started_ns
+        and bool(split_canary_and_stable(view, service, [task])[0])
+    )
 
 
 def _judge_errors(
@@ -200,8 +227,13 @@ def _judge_errors(
     is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
     if is_known or _began_earlier(problem, revision):
         return Verdict()
+    # A rollout aborts a canary that fails more than the old tasks. If it does not, both sides fail.
+    if now_ns < problem.started_ns + DOUBT_NS and _began_with_canary(view, service, problem):
+        return Verdict(inconclusive=problem.message)
+    rollout = view.rollouts.get(service.id)
     since_ns = max(
         problem.started_ns,
+        rollout.since_ns if rollout and rollout.state is RolloutState.ABORTED else 0,
         find_outage_end_ns(view, revision, service, now_ns),
         find_disruption_end_ns(view, revision, service, now_ns),
     )

@@ -30,7 +30,7 @@ from skep.api.types.stacks import (
     StackRollbackRequest,
     StackSpec,
 )
-from skep.api.types.tasks import TaskState
+from skep.api.types.tasks import TaskSpec, TaskState
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import with_container
@@ -113,9 +113,9 @@ class Shop(Cluster):
             agent.planned_exits[image] = after_s, TaskState.FAILED
             agent.exit_errors[image] = error
 
-    def crash(self, name: str) -> None:
-        """Let the first running task of a service fail."""
-        tasks = live_tasks(self.view, self.get(name))
+    def crash(self, name: str, spec: TaskSpec | None = None) -> None:
+        """Let the first running task of a service fail; with `spec`, the first of that spec."""
+        tasks = [t for t in live_tasks(self.view, self.get(name)) if spec in (None, t.spec)]
         task = min((t for t in tasks if t.running_ns), key=lambda task: task.slot)
 
         async def fail() -> None:
