@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 
 import structlog
+from msgspec.structs import replace
 
 from manager.dispatcher.absent_nodes import AbsentNodes
 from manager.dispatcher.core.sessions import SessionTable
@@ -29,6 +30,7 @@ from manager.state.queries.node_status import (
     may_get_traffic,
 )
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.types.nodes import NodeState
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -194,8 +196,13 @@ class FailureDetector:
 
 
 def change_nodes(node_ids: Sequence[str], update: Callable[[Node], Node], tx: Transaction) -> None:
-    """Apply `update` to each of the nodes that still exists."""
+    """Apply `update` to each of the nodes that still exists, and record when it goes offline."""
+    records_time = tx.schema >= FIELDS[Node]["offline_since_ns"]
     for node_id in node_ids:
         node = tx.nodes.get(node_id)
         if node is not None and (updated := update(node)) is not node:
+            if updated.status.State == NodeState.READY:
+                updated = replace(updated, offline_since_ns=0)
+            elif node.status.State == NodeState.READY and records_time:
+                updated = replace(updated, offline_since_ns=tx.now_ns)
             tx.nodes.update(updated)

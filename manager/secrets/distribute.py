@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import check_certificate_secret
 from manager.gateway.core.maintenance import check_page_config
+from manager.gateway.core.offline_nodes import list_password_warnings
 from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
@@ -85,7 +86,8 @@ def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[lis
     check_ca_references(tx, stored.spec.Name)
     if isinstance(stored, Config):
         return check_page_config(tx, stored), []
-    return check_certificate_secret(tx, stored)
+    names, warnings = check_certificate_secret(tx, stored)
+    return names, [*warnings, *list_password_warnings(tx, stored)]
 
 
 def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:

@@ -25,7 +25,7 @@ from manager.stacks.secrets_and_configs import (
     restore_secret_or_config,
 )
 from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
-from manager.state.core.secret_references import replace_version_ids
+from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
@@ -38,6 +38,7 @@ from manager.upgrades.core.features import HOTFIXES, STACK_DEFAULTS, FeatureUnav
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
+from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
 from skep.api.types.stacks import StackDefaults, StackDeployRequest
 
@@ -153,14 +154,29 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
             _mark_for_pruning(changeset, kind, name, object_id)
 
 
-def apply_baseline(changeset: Changeset, baseline: StackSnapshot, since_ns: int) -> None:
-    """Undo the deploy that started at `since_ns`. Rotations made since then stay in effect."""
+def apply_baseline(
+    changeset: Changeset, baseline: StackSnapshot, since_ns: int, *, has_succeeded: bool
+) -> None:
+    """Undo the deploy that started at `since_ns`. Guards, and later rotations, stay in effect.
+
+    has_succeeded:  the release has served, so a rotation that a service has taken back has failed.
+    """
     rotated = find_rotations(changeset.tx, baseline, since_ns)
 
     def write(changeset: Changeset, saved: SavedService) -> None:
-        template = saved.spec.TaskTemplate
-        spec = replace(saved.spec, TaskTemplate=replace_version_ids(template, rotated))
-        restore_service(changeset, replace(saved, spec=spec))
+        present, new_ids = changeset.tx.services.find(name=saved.spec.Name), rotated
+        if present is not None and has_succeeded:
+            used_ids = list_secret_and_config_ids(present.spec.TaskTemplate)
+            new_ids = {old: new for old, new in rotated.items() if old not in used_ids}
+        template = replace_version_ids(saved.spec.TaskTemplate, new_ids)
+        spec = replace(saved.spec, TaskTemplate=template)
+        if present is None:
+            restore_service(changeset, replace(saved, spec=spec))
+            return
+        guarded = keep_guards(present.spec, spec)
+        restore_service(changeset, replace(saved, spec=guarded))
+        notes = describe_kept_guards(present.spec.Labels, spec.Labels, guarded.Labels)
+        changeset.notes += [(f"service {spec.Name}", note) for note in notes]
 
     _restore_dependencies(changeset, baseline, since_ns)
     _write_services(changeset, baseline.services.values(), write)

@@ -43,6 +43,8 @@ class Changeset:
     steps:       the steps of a multi-step deploy.
     target:      the stack's final state, if some writes are deferred to later steps.
     cause:       why a deploy is undone, for the rollouts that this aborts.
+    notes:       an object and a text for each guard that stays or returns when a deploy is undone.
+    kept_ids:    the secrets and configs that guards name, which stay when a deploy is undone.
     """
 
     tx: Transaction
@@ -67,6 +69,8 @@ class Changeset:
     steps: list[DeployStep] = field(default_factory=list)
     target: StackSnapshot | None = None
     cause: str = ""
+    notes: list[tuple[str, str]] = field(default_factory=list)
+    kept_ids: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
         # Read this first: after any write, a new stack looks as if Docker had created it.

@@ -6,8 +6,11 @@ The warnings are *hazards*: risks that the deploy plan shows, each with a remedy
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from msgspec.structs import replace
 
+from manager.gateway.core.offline_nodes import find_password_secret
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.expiry import inherit_labels
@@ -43,6 +46,7 @@ from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
+from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
@@ -111,13 +115,36 @@ def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
     tx.stack_revisions.update(with_deployed_secrets(tx, revision))
 
 
-def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Return the revision, updated so that a rollback keeps the secret values deployed so far."""
+def keep_guard_secrets(changeset: Changeset, revision: StackRevision) -> StackRevision:
+    """Return the revision, updated so that its rollback keeps the passwords of all guards.
+
+    An earlier password file could admit a user whom the deploy has removed.
+    """
+    tx = changeset.tx
+    guarded = tx.services.by(label=HTTP_BASIC_AUTH.name)
+    secret_ids = {secret.id for s in guarded if (secret := find_password_secret(tx, s))}
+    changeset.kept_ids |= secret_ids
+    kept = with_deployed_secrets(tx, revision, secret_ids)
+    changeset.notes += [
+        (f"secret {tx.secrets.require(new.id).spec.Name}", "it keeps its present passwords")
+        for old, new in zip(revision.baseline.contents, kept.baseline.contents, strict=True)
+        if old.id != new.id
+    ]
+    return kept
+
+
+def with_deployed_secrets(
+    tx: Transaction, revision: StackRevision, only_ids: Collection[str] | None = None
+) -> StackRevision:
+    """Return the revision, updated so that a rollback keeps the secret values deployed so far.
+
+    only_ids:  the current versions to keep; None for all.
+    """
     current_by_old_id: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
         current = version and tx.secrets.find(name=get_original_name(version))
-        if current is not None and current.id != saved.id:
+        if current and current.id != saved.id and (only_ids is None or current.id in only_ids):
             current_by_old_id[saved.id] = current
     new_ids = {old_id: current.id for old_id, current in current_by_old_id.items()}
 

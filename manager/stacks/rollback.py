@@ -39,6 +39,7 @@ from skep.api.errors import Conflict, NotFound
 from skep.api.types.stacks import (
     ABORTED_BY,
     DeployState,
+    StackChange,
     StackDeployResponse,
     StackRollbackPlan,
     StackRollbackRequest,
@@ -133,6 +134,8 @@ def _simulate_abort(
         )
     removals = [*iter_removals(tx, revision)]
     changeset = undo_deploy(tx, revision)
+    removals = [change for change in removals if not _is_kept(changeset, change)]
+    changeset.warnings += [f"{subject}: {note}" for subject, note in changeset.notes]
     _make_rollbacks_immediate(tx, stack, request)
     plan = _to_rollback_plan(changeset, revision.number)
     return replace(
@@ -142,6 +145,13 @@ def _simulate_abort(
         Warnings=[*plan.Warnings, *plan.Errors],
         Errors=[],
     )
+
+
+def _is_kept(changeset: Changeset, removal: StackChange) -> bool:
+    """Return whether a guard names a secret or config that the deploy has created."""
+    rows = changeset.tx.secrets if removal.Kind == "secret" else changeset.tx.configs
+    stored = rows.find(name=removal.Name) if removal.Kind in ("secret", "config") else None
+    return stored is not None and stored.id in changeset.kept_ids
 
 
 def _make_rollbacks_immediate(tx: Transaction, stack: str, request: StackRollbackRequest) -> None:

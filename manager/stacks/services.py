@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.gateway.core.option_admission import describe_added_guards, list_guard_hazards
+from manager.gateway.core.option_admission import list_guard_hazards
 from manager.orchestrator.claims.core.admission import check_write_hazards
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.overlap import keep_unset_order
@@ -36,7 +36,6 @@ from skep.api.ids import new_object_id
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.table.services import SCHEDULE, Condition
-from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import FieldChange, StackDefaults
 from skep.api.types.tasks import Placement
@@ -87,8 +86,6 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     )
     changeset.hazards += check_write_hazards(tx, service, updated)
     changeset.hazards += list_guard_hazards(service.spec, spec)
-    if not has_same_tasks(service.spec, spec):
-        warnings = [*dict.fromkeys([*warnings, *describe_added_guards(service.spec, spec)])]
     rollout = active_rollout(tx, service.id)
     has_no_replicas = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
     # With zero replicas, complete the rollout now, unless the autoscaler will add the first task.

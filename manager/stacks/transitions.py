@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from manager.access.admission import changes
 from manager.gateway.core.ca_labels import check_ca_references
+from manager.gateway.core.maintenance import list_page_configs
 from manager.networks.operations import delete_network
 from manager.secrets.core.versions import remove_version, retire_version
 from manager.secrets.operations import check_unused
@@ -23,7 +24,7 @@ from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.core.watch import begin_watch, end_watch, with_release_checks
-from manager.stacks.credentials import with_deployed_secrets
+from manager.stacks.credentials import keep_guard_secrets, with_deployed_secrets
 from manager.stacks.phases import write_step
 from manager.stacks.secrets_and_configs import get_kind
 from manager.state.core.secret_references import list_secret_and_config_ids
@@ -152,16 +153,37 @@ def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
         tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_authorize_writes, tx, revision)
     )
     changeset.cause = revision.reason if revision.judges_release else ""
+    revision = keep_guard_secrets(changeset, revision)
     names = list_written_services(revision)
     written = {name: saved for name, saved in revision.baseline.services.items() if name in names}
     baseline = replace(revision.baseline, services=written)
-    apply_baseline(changeset, baseline, revision.meta.created_ns)
+    apply_baseline(
+        changeset, baseline, revision.meta.created_ns, has_succeeded=revision.watch is not None
+    )
+    changeset.kept_ids |= {config.id for _, config in list_page_configs(tx)}
     return changeset
+
+
+def with_rollback(revision: StackRevision, changeset: Changeset) -> StackRevision:
+    """Return a revision that waits for the writes of `undo_deploy`, and names the kept guards."""
+    # A service that has rolled itself back has already put its note into the reason.
+    notes = [
+        f"{subject}: {note}"
+        for subject, note in changeset.notes
+        if not (revision.reason.startswith(f"{subject}: ") and note in revision.reason)
+    ]
+    return replace(
+        revision,
+        reason="; ".join([revision.reason, *notes]),
+        watched=changeset.watched,
+        snapshot=StackSnapshot(),
+        created_ids=[id_ for id_ in revision.created_ids if id_ not in changeset.kept_ids],
+    )
 
 
 def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
     changeset = undo_deploy(tx, revision)
-    revision = replace(revision, watched=changeset.watched, snapshot=StackSnapshot())
+    revision = with_rollback(revision, changeset)
     return fail(revision, "; ".join(changeset.errors), tx.now_ns) if changeset.errors else revision
 
 

@@ -7,18 +7,23 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.kept_secrets import with_current_secrets
+from manager.orchestrator.core.updater import has_unfinished_update
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.machine import fail
 from manager.stacks.core.watch import WatchVerdict, end_watch
 from manager.stacks.credentials import keep_credentials, with_deployed_secrets
-from manager.stacks.transitions import store_revision, undo_deploy
+from manager.stacks.transitions import store_revision, undo_deploy, with_rollback
 from manager.state.core.transaction import Transaction
-from manager.state.objects.stack import SavedService, StackRevision, StackSnapshot
+from manager.state.objects.stack import SavedService, StackRevision
+from skep.api.labels.guards import copy_guard
+from skep.api.labels.http_options import list_guards
+from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import FailedTask, WatchState
 from skep.process.times import SECOND_NS
 
-_NOTHING_TO_UNDO: Final = "the release changed only secrets or counts, which stay as they are"
+_NOTHING_TO_UNDO: Final = "the release changed only secrets, counts or guards, which stay"
 
 
 def apply_watch_verdict(
@@ -54,7 +59,7 @@ def _roll_back(tx: Transaction, revision: StackRevision, reason: str) -> str:
         if changeset.errors or not (changeset.changes or has_new_services):
             tx.undo()
             return "; ".join(changeset.errors) or _NOTHING_TO_UNDO
-    tx.stack_revisions.update(replace(failed, watched=changeset.watched, snapshot=StackSnapshot()))
+    tx.stack_revisions.update(with_rollback(failed, changeset))
     return ""
 
 
@@ -71,18 +76,28 @@ def _keep_later_changes(tx: Transaction, revision: StackRevision) -> StackRevisi
         service, deployed = tx.services.find(name=name), revision.snapshot.services.get(name)
         if service is None or deployed is None:
             return saved
-        return replace(saved, spec=_merge_settings(saved.spec, deployed.spec, service.spec))
+        spec = _merge_settings(saved.spec, deployed.spec, service.spec)
+        if not has_unfinished_update(service):  # the service may have taken a rotation back
+            spec = with_current_secrets(tx, service, spec)
+        return replace(saved, spec=spec)
 
     services = {name: merge(name, saved) for name, saved in baseline.services.items()}
     return replace(revision, baseline=replace(baseline, services=services))
 
 
 def _merge_settings(old: ServiceSpec, deployed: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
-    """Return `old` with the count and the labels that users have changed since the deploy."""
+    """Return `old` with the count and the labels that users have changed since the deploy.
+
+    The guards of `old` stay, even if a user has removed them from the failed release.
+    """
     keys = deployed.Labels.keys() | present.Labels.keys()
     changed = {key for key in keys if deployed.Labels.get(key) != present.Labels.get(key)}
     labels = {key: text for key, text in old.Labels.items() if key not in changed}
     labels |= {key: text for key, text in present.Labels.items() if key in changed}
+    for guard in list_guards(old.Labels):
+        if guard not in list_guards(labels):
+            labels = copy_guard(guard, old.Labels, labels)
+            labels.setdefault(HTTP_TARGET_PORT.name, old.Labels.get(HTTP_TARGET_PORT.name, ""))
     return replace(
         old, Labels=labels, Mode=old.Mode if present.Mode == deployed.Mode else present.Mode
     )

@@ -10,21 +10,20 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from manager.gateway.core.maintenance import load_page
-from manager.orchestrator.core.defaults import update_policy
+from manager.gateway.core.offline_nodes import list_guard_warnings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.http import http_settings, parse_http_labels
+from skep.api.labels.guards import check_guards, find_host_port, is_http, list_ports
+from skep.api.labels.http import http_settings
 from skep.api.labels.http_options import list_guards, parse_redirects, parse_response_headers
 from skep.api.labels.row import Label
 from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_TARGET_PORT, HTTP_TRUSTED_PROXIES
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH, HTTP_MAINTENANCE
 from skep.api.labels.tasks import has_same_tasks
-from skep.api.labels.traefik import traefik_labels
-from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.services import FailureAction, ServiceSpec
+from skep.api.types.services import ServiceSpec
 
 _MAX_LISTED_PORTS: Final = 5
 
@@ -54,32 +53,22 @@ def admit_guards(tx: Transaction, service: Service, previous: ServiceSpec | None
         return []
     if rollout := active_rollout(tx, service.id):
         stable = stable_service(tx, service, rollout).spec
-        if port := _find_host_port(spec, stable):
+        if port := find_host_port(spec, stable):
             raise guards[0].error(
                 f"the old tasks of the rollout publish port {port} with mode=host, which bypasses "
                 "the gateway: change the port first, and add the label once that has finished"
             )
     known = () if previous is None else [*_iter_exposure_warnings(previous)]
     warnings = [warning for warning in _iter_exposure_warnings(spec) if warning not in known]
+    if previous is not None:
+        warnings += list_guard_warnings(tx, previous.Labels, spec.Labels)
     if previous is None or has_same_tasks(previous, spec) or rollout is not None:
         return warnings
-    if port := _find_host_port(spec, previous):
+    if port := find_host_port(spec, previous):
         warnings.append(
             f"label {guards[0]}: the old tasks' port {port} stays unguarded until they are replaced"
         )
-    if update_policy(spec, is_rollback=False).action is FailureAction.ROLLBACK:
-        warnings += describe_added_guards(previous, spec)
     return warnings
-
-
-def describe_added_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """Return a warning for each new guard, which an automatic rollback would remove again."""
-    return [
-        f"if this change fails and is rolled back, the label {label} is removed too: add a guard "
-        "in a change of its own"
-        for label in _list_removed_guards(new, old)
-        if label is not HTTP_MAINTENANCE
-    ]
 
 
 def list_guard_hazards(old: ServiceSpec, new: ServiceSpec) -> list[Hazard]:
@@ -114,22 +103,7 @@ def _find_error(
 
 
 def _check_guards(_: Transaction, spec: ServiceSpec) -> None:
-    if not (guards := list_guards(spec.Labels)):
-        return
-    try:
-        parse_http_labels(spec.Labels)
-    except InvalidSpec as error:
-        raise guards[0].error(f"the gateway does not serve the service: {error.reason}") from None
-    if port := _find_host_port(spec, spec):
-        raise guards[0].error(
-            f"port {port} is published with mode=host, which bypasses the gateway: publish it with "
-            "mode=ingress"
-        )
-    if traefik_labels(spec.Labels) is not None:
-        raise guards[0].error(
-            "Traefik's requests bypass it: use a middleware of Traefik, or remove the service's "
-            "traefik.* labels"
-        )
+    check_guards(spec)
 
 
 def _check_redirects(_: Transaction, spec: ServiceSpec) -> None:
@@ -145,18 +119,12 @@ def _check_page(tx: Transaction, spec: ServiceSpec) -> None:
     load_page(tx, spec.Labels)
 
 
-def _find_host_port(spec: ServiceSpec, tasks_spec: ServiceSpec) -> int:
-    """Return an HTTP port of `spec` that the tasks of `tasks_spec` publish themselves, or 0."""
-    ports = (port for port in _list_ports(tasks_spec) if port.PublishMode == PublishMode.HOST)
-    return next((port.TargetPort for port in ports if _is_http(spec, port)), 0)
-
-
 def _iter_exposure_warnings(spec: ServiceSpec) -> Iterator[str]:
     guards = list_guards(spec.Labels)
     others = [
         f"{port.TargetPort}/{port.Protocol or 'tcp'}"
-        for port in _list_ports(spec)
-        if not _is_http(spec, port)
+        for port in list_ports(spec)
+        if not is_http(spec, port)
     ]
     if guards and others:
         yield (
@@ -167,11 +135,3 @@ def _iter_exposure_warnings(spec: ServiceSpec) -> Iterator[str]:
         label.is_set(spec.Labels) for label in (HTTP_CERTIFICATE, HTTP_TRUSTED_PROXIES)
     ):
         yield f"label {HTTP_BASIC_AUTH}: passwords travel unencrypted without {HTTP_CERTIFICATE}"
-
-
-def _list_ports(spec: ServiceSpec) -> list[PortConfig]:
-    return [*spec.EndpointSpec.Ports] if spec.EndpointSpec else []
-
-
-def _is_http(spec: ServiceSpec, port: PortConfig) -> bool:
-    return port.TargetPort in HTTP_TARGET_PORT.read(spec.Labels) and port.Protocol in ("", "tcp")

@@ -19,6 +19,7 @@ from manager.gateway.core.certificates import (
     uses_acme,
 )
 from manager.gateway.core.listeners import iter_default_host_problems
+from manager.gateway.core.offline_nodes import iter_offline_node_problems
 from manager.gateway.core.older_nodes import iter_older_node_problems
 from manager.gateway.core.options import iter_option_problems
 from manager.gateway.core.orders import compute_retry_time_ns
@@ -61,6 +62,7 @@ def build_gateway_status(
         problems += _iter_acme_problems(view, host, now_ns)
     problems += iter_default_host_problems(view)
     problems += iter_older_node_problems(view, services)
+    problems += iter_offline_node_problems(view, services)
     problems += _iter_node_problems(view, reports or {})
     if reports is None and routes:
         problems.append("the leader did not answer, so problems of nodes are unknown")

@@ -33,6 +33,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import delete_revisions, record_revision
 from manager.state.queries.task_state import reject_task
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.guards import keep_guards
 from skep.api.types.tasks import TaskState
 
 ROLLBACK_AUTHOR = "failed update"
@@ -126,7 +128,10 @@ def _apply_service_action(
             assert service.previous_spec is not None, (
                 "a rollback is planned only with a previous spec"
             )
-            previous = find_rollback_spec(tx, service)
+            try:
+                previous = keep_guards(service.spec, find_rollback_spec(tx, service))
+            except InvalidSpec:
+                return  # a guard is newer than the plan; the next plan pauses the update
             rolled_back = replace(
                 service,
                 spec=keep_count(service, previous),

@@ -53,9 +53,11 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_temporarily_down
 from manager.state.queries.task_state import is_refused_by_scheduler
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.services import FailureAction, UpdateState, UpdateStatus
+from skep.api.types.services import FailureAction, ServiceSpec, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import from_api_time, to_api_time
 
@@ -410,18 +412,34 @@ def _handle_failures(
     if is_rollback:
         state, message = UpdateState.ROLLBACK_PAUSED, f"rollback paused {cause}"
     elif policy.action is FailureAction.ROLLBACK and service.previous_spec is not None:
-        rollback_status = replace(
-            status,
-            State=UpdateState.ROLLBACK_STARTED,
-            StartedAt=to_api_time(draft.now_ns),
-            Message=f"{_ROLLED_BACK_MESSAGE} {cause}",
-        )
-        draft.add_action(RollBack(service.id, rollback_status))
+        draft.add_action(_plan_rollback(draft, service.previous_spec, status, cause))
         return True
     else:
         state, message = UpdateState.PAUSED, f"update paused {cause}"
     draft.add_action(SetUpdateStatus(service.id, replace(status, State=state, Message=message)))
     return True
+
+
+def _plan_rollback(
+    draft: ServiceDraft, previous: ServiceSpec, status: UpdateStatus, cause: str
+) -> RollBack | SetUpdateStatus:
+    """Roll a failed update back; or pause it, if clients could then bypass the service's guards."""
+    service = draft.service
+    try:
+        restored = keep_guards(service.spec, previous)
+    except InvalidSpec as error:
+        message = f"update paused {cause}; a rollback would open the service: {error.reason}"
+        return SetUpdateStatus(
+            service.id, replace(status, State=UpdateState.PAUSED, Message=message)
+        )
+    notes = describe_kept_guards(service.spec.Labels, previous.Labels, restored.Labels)
+    rollback_status = replace(
+        status,
+        State=UpdateState.ROLLBACK_STARTED,
+        StartedAt=to_api_time(draft.now_ns),
+        Message="; ".join([f"{_ROLLED_BACK_MESSAGE} {cause}", *notes]),
+    )
+    return RollBack(service.id, rollback_status)
 
 
 def _describe_task(task: Task) -> str:

@@ -56,7 +56,13 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Secret: {"records": 3, "last_removed_number": 3, "owner": 3, "removed_values": 4},
     Config: {"records": 3, "last_removed_number": 3, "owner": 3},
     Network: {"owner": 3},
-    Node: {"gateway_networks": 3, "drain": 3, "host_networks": 4, "is_serving": 4},
+    Node: {
+        "gateway_networks": 3,
+        "drain": 3,
+        "host_networks": 4,
+        "is_serving": 4,
+        "offline_since_ns": 4,
+    },
     SavedContent: {"replaced_ns": 4},
     StackRevision: {
         "step": 4,

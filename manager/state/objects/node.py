@@ -86,6 +86,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     network; `gateway_networks` are its HTTP gateway's attachments. `host_networks` are the host
     machine's networks; None before schema 4, and for a node that runs an older release.
     `is_serving` is set while the node is down but other nodes can still reach its containers.
+    `offline_since_ns` is when the node last ceased to be ready; 0 if it is ready, or if unknown.
     """
 
     spec: NodeSpec = field(default_factory=NodeSpec)
@@ -100,6 +101,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     drain: NodeDrain | None = None
     host_networks: HostNetworks | None = None
     is_serving: bool = False
+    offline_since_ns: int = 0
 
     @property
     def display_name(self) -> str:

@@ -46,6 +46,7 @@ LOST_MESSAGE = "heartbeat failure on many nodes at once: this node's tasks are n
 LOST_AND_UNREACHABLE_MESSAGE = f"{LOST_MESSAGE}, and get no traffic"
 OVERLOADED_MESSAGE = "the node's manager is the leader, and is overloaded"
 NO_MESH_PREFIX = "published ports do not reach other nodes: "
+_LEFT_MESSAGE = "node left"
 _SEPARATOR = "; "
 
 
@@ -120,7 +121,7 @@ def mark_down(node: Node, *, is_serving: bool = False) -> Node:
 
 def mark_left(node: Node) -> Node:
     """Mark a node DOWN because it has left the swarm."""
-    status = replace(node.status, State=NodeState.DOWN, Message="node left")
+    status = replace(node.status, State=NodeState.DOWN, Message=_LEFT_MESSAGE)
     return replace(node, status=status, is_serving=False)
 
 
@@ -245,6 +246,15 @@ def is_outdated(node: Node | None) -> bool:
         and node.status.State != NodeState.READY
         and bool(node.data_path_address)
         and may_get_traffic(node)
+    )
+
+
+def is_offline(node: Node) -> bool:
+    """Return whether a member has no session, other than for the moment after an election."""
+    return (
+        node.status.State != NodeState.READY
+        and node.status.Message not in (LEADER_CHANGED_MESSAGE, _LEFT_MESSAGE)
+        and bool(node.data_path_address)
     )
 
 

@@ -19,6 +19,9 @@ from manager.stacks.core.machine import to_stack_event
 from manager.stacks.status import inspect_stack, list_history
 from manager.state.core.tables import STACK_REVISIONS
 from manager.state.core.watch import WatchFilter
+from manager.state.objects.rollout import RolloutState
+from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.cluster_networks import PortConfig
@@ -58,7 +61,9 @@ def list_findings(shop: Shop) -> list[tuple[str, str]]:
     return [(f.Level, f.Reason) for f in check_stacks(shop.view, shop.clock.now_ns())]
 
 
-def report_errors(shop: Shop, seconds: int, *, started_ns: int = 0, name: str = "web") -> None:
+def report_errors(
+    shop: Shop, seconds: int, *, started_ns: int = 0, name: str = "web", task_id: str = ""
+) -> None:
     """Let time pass, while the leader finds that a service's requests fail."""
     started_ns, stored = started_ns or shop.clock.now_ns(), shop.get(name)
     for _ in range(seconds):
@@ -68,7 +73,7 @@ def report_errors(shop: Shop, seconds: int, *, started_ns: int = 0, name: str = 
             started_ns=started_ns,
             last_ns=shop.clock.now_ns(),
             message="20 % of requests fail",
-            task_id=live_tasks(shop.view, stored)[0].id,
+            task_id=task_id or live_tasks(shop.view, stored)[0].id,
         )
         shop.leader.verdicts.put(stored.id, [problem], frozenset({ERROR_RATE}))
         shop.wait(1)
@@ -399,3 +404,91 @@ def test_each_end_of_a_period_is_an_event(shop: Shop) -> None:
         *("deploying", "deployed", "watch_cancelled"),
         *("deploying", "deployed", "watch_passed"),
     ]
+
+
+@pytest.fixture
+def rotating(shop: Shop) -> Shop:
+    """Revision 2 is watched, and a rotation has started a canary, which waits at its gate."""
+    for image in ("v1", "v2"):
+        web = service("web", image, labels=WATCHED | CANARY, secrets=("shop_key",))
+        shop.deploy(stack(web, key=b"1"), SkipCanary=True)
+    shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_key", b"2", SYSTEM))
+    shop.wait(30)
+    assert active_rollout(shop.view, shop.get("web").id).state is RolloutState.PAUSED
+    return shop
+
+
+def find_task(shop: Shop, key: int) -> Task:
+    tasks = live_tasks(shop.view, shop.get("web"))
+    return next(t for t in tasks if content_values(shop.view, t.spec) == {"shop_key": key})
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_release_is_still_watched_during_the_canary_of_a_rotation(rotating: Shop, crashes) -> None:
+    if crashes:
+        for _ in range(2):
+            rotating.crash("web", find_task(rotating, 1).spec)
+            rotating.wait(30)
+    else:
+        report_errors(rotating, 20, task_id=find_task(rotating, 1).id)
+
+    assert (rotating.settle(), rotating.images["web"]) == ("rolled_back", ["v1", "v1"])
+    tasks = live_tasks(rotating.view, rotating.get("web"))
+    assert [content_values(rotating.view, task.spec) for task in tasks] == [{"shop_key": 2}] * 2
+
+
+@pytest.mark.parametrize(("aborts", "state"), [(True, "watching"), (False, "failed")])
+def test_errors_of_a_rotations_canary_count_unless_it_is_aborted(rotating: Shop, aborts, state):
+    started_ns, task_id = rotating.clock.now_ns(), find_task(rotating, 2).id
+    report_errors(rotating, 40, task_id=task_id)
+    assert rotating.revision.Watch.State == "watching"
+
+    if aborts:
+        rotating.control("web", RolloutCommand.ABORT)
+    report_errors(rotating, 5 if aborts else 25, started_ns=started_ns, task_id=task_id)
+    rotating.wait(30)
+
+    assert rotating.revision.Watch.State == state
+
+
+def test_rollback_does_not_spread_the_value_of_an_aborted_rotation(rotating: Shop) -> None:
+    rotating.control("web", RolloutCommand.ABORT)
+    rotating.wait(20)
+
+    report_errors(rotating, 20)
+
+    assert (rotating.settle(), rotating.images["web"]) == ("rolled_back", ["v1", "v1"])
+    tasks = live_tasks(rotating.view, rotating.get("web"))
+    assert [content_values(rotating.view, task.spec) for task in tasks] == [{"shop_key": 1}] * 2
+
+
+def test_release_is_still_watched_while_a_failure_pauses_a_rotation(shop: Shop) -> None:
+    shop.deploy(release("v1", key=b"1"))
+    shop.deploy(release("v2", key=b"1"))
+    shop.plan_crashes("worker:v2", 2)
+
+    shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_key", b"2", SYSTEM))
+    shop.wait(100)
+
+    assert (shop.settle(), shop.images["worker"]) == ("rolled_back", ["worker:v1"])
+
+
+@pytest.mark.parametrize(
+    ("run_s", "error", "before_s", "state"),
+    [
+        (1000, f"{EXIT_1}: out of memory", 1030, "rolled_back"),  # one crash
+        (600, EXIT_1, 1230, "rolled_back"),  # two crashes
+        (900, EXIT_1, 3400, "rolled_back"),  # three crashes, the last of them long ago
+        (60, EXIT_1, 300, "deployed"),
+    ],
+)
+def test_only_an_ongoing_crash_loop_excuses_the_same_error(shop, run_s, error, before_s, state):
+    shop.plan_crashes("worker:v1", run_s, error)
+    shop.plan_crashes("worker:v2", 60, error)
+    shop.deploy(release("v1"))
+    shop.wait(before_s)
+
+    shop.deploy(release("v2"))
+    shop.wait(200)
+
+    assert shop.settle() == state

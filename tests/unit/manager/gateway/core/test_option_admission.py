@@ -10,7 +10,6 @@ from manager.stacks.rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import StackRollbackRequest
 from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
 
@@ -91,13 +90,3 @@ def test_plan_and_rollbacks_name_a_guard_that_they_remove(shop):
     version = shop.get("web").meta.version_index
     (warning,) = shop.call(roll_back_service(shop.env, "shop_web", version)).Warnings
     assert hazard.Message in warning
-
-
-def test_guard_that_an_automatic_rollback_would_remove_is_named(shop):
-    shop.deploy(stack(service("web", labels=OPEN)))
-    spec = service("web", "v2", labels=GUARDED)
-    expected = "rolled back, the label skep.http.allowed-addresses is removed too"
-
-    assert any(expected in text for text in shop.plan(stack(spec)).Warnings)
-    warnings = update(shop, replace(spec, UpdateConfig=UpdateConfig(FailureAction="rollback")))
-    assert any(expected in text for text in warnings)
