@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby
 
 from skep.api.access.redaction import HIDDEN
 from skep.api.labels.table.services import BUILT_FROM
@@ -198,4 +199,6 @@ def _format_failures(revision: StackHistoryEntry, tasks: Sequence[FailedTask]) -
 def _quote(title: str, text: str) -> Iterator[str]:
     if text:
         yield f"    {title}:"
-        yield from (f"    {colored('|', 'dim')} {line}" for line in text.split("\n"))
+        for line, copies in groupby(text.split("\n")):
+            count = len([*copies])
+            yield f"    {colored('|', 'dim')} {line}" + (f" ({count} times)" if count > 1 else "")

@@ -176,3 +176,12 @@ def test_timed_log_has_the_reason_of_a_failure_once(capsys: pytest.CaptureFixtur
     run_scripted(responses, "stack", "status", "-w", "shop", level="0.4.0")
 
     assert [text.count("exit (1)") for text in capsys.readouterr()] == [0, 1]
+
+
+def test_repeated_log_line_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
+    result = failure("rolled_back", Log="start\n" + "refused\n" * 18 + "start")
+
+    run_scripted([result], "stack", "status", "-w", "shop")
+
+    quoted = [line for line in capsys.readouterr().err.splitlines() if line.startswith("    |")]
+    assert quoted == ["    | start", "    | refused (18 times)", "    | start"]
