@@ -172,9 +172,10 @@ async def test_new_leader_says_that_it_has_not_judged_earlier_traffic(leader, ha
     leader.traffic.history.add(step, now_s)
     states, running = [], asyncio.create_task(leader.loop.run())
 
-    while leader.clock.now_ns() < (now_s + 20) * SECOND_NS:
+    for _ in range(40):
         await asyncio.sleep(0)
         states.append(leader.verdicts.is_warming_up)
+        leader.clock.advance(1)
     running.cancel()
 
     assert (states[0], states[-1]) == (had_requests, False)
