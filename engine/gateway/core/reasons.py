@@ -40,6 +40,7 @@ REASONS: Final = {
     "rate-limit": "the client has exceeded the rate limit",
     "password": "the user name or password is missing or wrong",
     "login-busy": "too many passwords were waiting to be checked",
+    "login-unchecked": "the node's daemon was away, or could not check the password",
     "no-passwords": "the secret with the passwords is missing or unusable",
     "maintenance": "the service is in maintenance",
     "body-too-large": "the body exceeds the limit",

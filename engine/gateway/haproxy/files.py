@@ -17,7 +17,7 @@ import structlog
 
 from engine.adapters.volume_mount import unmount_all
 from engine.gateway.core.haproxy.certificates import certificate_path
-from engine.gateway.core.haproxy.config import LOG, parse_slot_file, render_slot_file
+from engine.gateway.core.haproxy.config import CHROOT, LOG, parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import RouteSlot
 from skep.process.atomic_files import replace_file_unsynced
 from skep.process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
@@ -39,7 +39,7 @@ def prepare(directory: Path) -> None:
             if error.errno != errno.EINVAL:  # `noswap` requires Linux 6.4
                 raise
             mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, _TMPFS_OPTIONS)
-    for name in ("slots", "certificates", "empty"):
+    for name in ("slots", "certificates", CHROOT):
         (directory / name).mkdir(exist_ok=True)
 
 

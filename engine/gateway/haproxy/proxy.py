@@ -22,7 +22,7 @@ from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.access_log.collector import AccessLogCollector
 from engine.gateway.access_log.writer import AccessLogWriter
-from engine.gateway.core.haproxy.config import render_static_files
+from engine.gateway.core.haproxy.config import CHROOT, render_static_files
 from engine.gateway.core.haproxy.counts import (
     SHOW_TABLES,
     parse_counts,
@@ -39,6 +39,7 @@ from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.traffic_reader import TrafficReader
 from engine.gateway.haproxy.worker import HaProxyWorker
+from engine.gateway.passwords.checker import serve_password_checks
 from skep.api.errors import Internal
 from skep.api.types.gateway import GatewayReport, HostCertificate
 from skep.api.types.traffic import TaskTraffic
@@ -119,6 +120,7 @@ class HaProxy:
                     self._watch(),
                     self._dead_connections.run(self._namespace),
                     self._collector.run(self._namespace),
+                    serve_password_checks(self._directory / CHROOT, self._clock),
                 )
             )
 

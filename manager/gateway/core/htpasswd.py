@@ -7,8 +7,8 @@ import re
 from typing import Final
 
 MAX_USERS: Final = 500
-MAX_BCRYPT_COST: Final = 10
-"""The gateway needs about three seconds for this cost, and each step doubles the time."""
+MAX_BCRYPT_COST: Final = 12
+"""A check takes a third of a second at this cost, and other services' logins wait for it."""
 
 _MIN_BCRYPT_COST: Final = 4
 _USER: Final = re.compile(r"[^\x00-\x20\x7f](?:[^\x00-\x1f\x7f]{0,98}[^\x00-\x20\x7f])?")

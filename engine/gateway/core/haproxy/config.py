@@ -36,6 +36,7 @@ CONFIG: Final = "haproxy.cfg"
 SCRIPT: Final = "run.sh"
 ADMIN_SOCKET: Final = "admin.sock"
 MASTER_SOCKET: Final = "master.sock"
+CHROOT: Final = "empty"
 LOG: Final = "haproxy.log"
 PGID_FILE: Final = "group.pid"
 _DEFAULT_CERTIFICATE_LIST: Final = "default.list"
@@ -192,7 +193,7 @@ def _render_config(host: HostCapabilities, pool_size: int, *, has_default: bool)
 stats socket unix@{ADMIN_SOCKET} mode 600 level admin
 stats timeout 1m
 stats maxconn 100
-chroot empty
+chroot {CHROOT}
 uid {_NOBODY_ID}
 gid {_NOBODY_ID}
 nbthread {host.threads}

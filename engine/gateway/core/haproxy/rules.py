@@ -33,6 +33,7 @@ from engine.gateway.core.haproxy.listeners import (
     render_balancer_rule,
     render_unknown_host_rules,
 )
+from engine.gateway.core.haproxy.options.action import DISCARD_RULE
 from engine.gateway.core.haproxy.options.action import RULES as OPTION_RULES
 from engine.gateway.core.haproxy.paths import render_path_rules
 from engine.gateway.core.haproxy.sticky import (
@@ -155,6 +156,7 @@ http-request allow if {_has_mode(SplitMode.STEADY)} !{IS_PROXIED} !{IS_STICKY}
 {render_proxied_client_rules(scheme)}
 {render_task_cookie_rules()}
 http-request allow if {_has_mode(SplitMode.STEADY)}
+{DISCARD_RULE}
 http-request {reject_action} if !{_is_set("txn.plan")} {name_reason(reason)}
 http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}
 {render_task_side_rule()}

@@ -39,7 +39,7 @@ ACCOUNTS = {
     "long-apr1": ("long " * 20, "$apr1$ISu2BmZ8$Us3vYzt8sA4DnDITJVKiH0"),
     "long-bcrypt": ("long " * 20, "$2y$04$4cFG3g/xV4Cfe4anWD0iE.hJ2HgapjP2ItY5VTslBBVRksjm6P5OK"),
 }
-SLOW_HASH = "$2y$10$bBMGgHi/aI.Oq7PSZx5jW.yj5JWQjXTARpOOz.Ls1k.fKI/gaqV2i"
+SLOW_HASH = "$2y$12$Mpm3DUjaqwf0npaAtSWjR.E1cXDkWVZ/OrQldmkM0uaPYLFLoRW3a"  # cost 12
 OTHER_HASH = "$apr1$7z/SSwqD$5n.IZOXI4j0g1chy4zcvo."
 PASSWORDS = PasswordFile(id="1", hashes=tuple((name, a[1]) for name, a in ACCOUNTS.items()))
 PROTECTED = HttpOptions(passwords=PASSWORDS)
@@ -294,6 +294,69 @@ async def test_body_limit_holds_over_http2(harness):
         assert await harness.get() == "a"  # the body arrives after the headers
         client.connection.send_data(stream, b"x" * size, end_stream=True)
         assert dict((await client.wait_for(events.ResponseReceived)).headers)[b":status"] == status
+    client.writer.close()
+
+
+async def test_refusal_of_a_large_upload_reaches_an_http2_client(harness, tmp_path):
+    body = tmp_path / "body"
+    body.write_bytes(bytes(3 << 20))
+    settings = {"hosts": SHOP, "certificates": (new_certificate("shop.test"),)}
+    headers = (("X-Frame-Options", "DENY"),)
+    refusals = {
+        "body-too-large": (413, HttpOptions(max_body_bytes=1000)),
+        "password": (401, PROTECTED),
+        "address": (403, HttpOptions(allowed_subnets=())),
+        "maintenance": (503, HttpOptions(maintenance=PAGE)),
+    }
+
+    for status, options in refusals.values():
+        await harness.serve("a", options=replace(options, response_headers=headers), **settings)
+        curl = await asyncio.create_subprocess_exec(
+            *("curl", "-sSk", "--noproxy", "*", "--resolve", f"shop.test:443:{GATEWAY}"),
+            *(
+                "-w",
+                "%{http_version} %{http_code} %header{x-frame-options}",
+                "-o",
+                tmp_path / "out",
+            ),
+            *("--data-binary", f"@{body}", "https://shop.test/upload"),
+            stdout=asyncio.subprocess.PIPE,
+        )
+        output, _ = await curl.communicate()
+        assert (curl.returncode, output.decode()) == (0, f"2 {status} DENY")
+
+    assert ((tmp_path / "out").read_bytes(), list_paths(harness)) == (PAGE.body, [])
+    entries = await wait_for_entries(harness, len(refusals))
+    assert [(entry.ServiceID, entry.Status, entry.Reason) for entry in entries] == [
+        ("web", status, REASONS[word]) for word, (status, _) in refusals.items()
+    ]
+    (row,) = await harness.proxy.take_traffic()
+    assert (row.service_id, row.task_id, row.count.requests, row.count.errors) == ("web", "", 4, 0)
+
+
+async def test_http2_connection_survives_refused_and_abandoned_uploads(harness):
+    await harness.serve("a", options=PROTECTED)
+    client = Http2Client(
+        *await asyncio.open_connection(GATEWAY, harness.proxy.get_route_port("web"))
+    )
+    upload = {":method": "POST", "content-length": "1000"}
+
+    abandoned = client.start_request("/upload", upload)
+    client.connection.send_data(abandoned, b"x")
+    assert await client.get("/", login("bcrypt")) == "a"
+    client.connection.reset_stream(abandoned)
+    # These requests get their answer before any byte of the body.
+    for head in (
+        {":method": "POST"},
+        {**upload, "expect": "100-continue"},
+        {**upload, "content-length": str(1 << 30)},
+    ):
+        client.start_request("/upload", head)
+        assert dict((await client.wait_for(events.ResponseReceived)).headers)[b":status"] == b"401"
+
+    entries = await wait_for_entries(harness, 5)
+    assert ({entry.ServiceID for entry in entries}, list_paths(harness)) == ({"web"}, ["/"])
+    assert sum(row.count.requests for row in await harness.proxy.take_traffic()) == 5
     client.writer.close()
 
 

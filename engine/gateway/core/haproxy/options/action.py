@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from engine.gateway.core.haproxy.options import clients, hashes, passwords
+from engine.gateway.core.haproxy.options import clients, passwords
 from engine.gateway.core.haproxy.options.encoding import MARKER, OPTIONS
 
 FILE: Final = "options.lua"
@@ -18,6 +18,9 @@ http-request lua.apply_options if {{ var(txn.plan) -m sub {MARKER} }}
 http-response lua.edit_response if {{ var(txn.edits_response) -m found }}
 """
 """They must run after the plan and the trust in forwarding headers are settled."""
+DISCARD_RULE: Final = """\
+http-request use-service lua.discard_body if { var(txn.discards_body) -m found }"""
+"""Sends an answer that must wait for the body's end. It precedes the rule for a missing plan."""
 SUCCESSOR_RULES: Final = """\
 # The new worker applies the options again, so it needs the request as the client sent it.
 http-request set-path %[var(txn.full_path)] if { var(txn.full_path) -m found }
@@ -73,8 +76,10 @@ end
 
 _ACTIONS: Final = r"""
 local MAX_WAIT_US = 10000000
-local POLL_MS = 10
+local POLL_MS = 5
+local MAX_POLL_MS = 500
 local HALF_BUFFER = 16384
+local MAX_DISCARDED_BYTES = 100 * 1024 * 1024
 
 -- waits: the answer is sent only if the request has waited for `MAX_WAIT_US`.
 local function answer(status, reason, text, headers, waits)
@@ -89,18 +94,27 @@ local function build_redirect(txn, host)
     return answer(308, "host-redirect", "", {location = location})
 end
 
+-- HAProxy logs an alert for each action that still waits after its client has left.
+local function has_left(channel)
+    return not channel:may_recv() and channel:input() < HALF_BUFFER
+end
+
 local function check_login(txn, request)
     if not request.options.user then
         return answer(503, "no-passwords", "the passwords of this service are missing\n")
     end
     request.user = request.user or authenticate(txn, request)
     if request.user == nil then
-        return answer(429, "login-busy", "too many logins\n", {["retry-after"] = "10"}, true)
+        if has_left(txn.req) then return answer(400, "client-left", "") end
+        local retry = {["retry-after"] = "10"}
+        if is_daemon_answering() then
+            return answer(429, "login-busy", "too many logins\n", retry, true)
+        end
+        return answer(503, "login-unchecked", "passwords cannot be checked now\n", retry, true)
     elseif not request.user then
         local challenge = {["www-authenticate"] = 'Basic realm="restricted", charset="UTF-8"'}
         return answer(401, "password", "a user name and a password are required\n", challenge)
     end
-    request.check = nil  -- another request may have finished the same check
 end
 
 local function is_true(value)
@@ -144,19 +158,39 @@ local function decide(txn, request)
     return options.body and check_body(txn, tonumber(options.body[1][1]))
 end
 
-local function send(txn, request, own)
+local function build_headers(request, own)
     local headers = {}
     for _, header in ipairs(request.options.header or {}) do
         headers[header[1]] = header[2] ~= "" and {header[2]} or nil
     end
     headers["content-type"], headers["cache-control"] = {"text/plain"}, {"no-store"}
     for name, value in pairs(own.headers) do headers[name] = {value} end
-    local reply = txn:reply({status = own.status, headers = headers, body = own.body})
+    return headers
+end
+
+-- HAProxy resets an HTTP/2 stream that is answered before its body has ended, and many clients then
+-- drop the answer. A body of unknown length may never end, and one with Expect has not begun.
+local function must_discard_body(txn)
+    local length = tonumber(txn.f:req_fhdr("content-length", 1) or 0)
+    return txn.f:fc_http_major() == 2 and length > 0 and length <= MAX_DISCARDED_BYTES
+        and not txn.f:req_fhdr("expect", 1) and not is_true(txn.f:internal_htx_has_eom())
+end
+
+local function send(txn, request, own)
     txn:set_var("txn.reason", own.reason)
-    txn:set_var("txn.plan", request.plan)
     -- `done` runs the `http-after-response` rules. If one of them called Lua, it would deadlock.
     txn:set_var("txn.is_counted", true)
-    count_unanswered(own.status .. "//" .. own.reason .. "/" .. request.plan:match("~.-~.-~(.-)~"))
+    local kind = own.reason == "client-left" and "0//" or own.status .. "//" .. own.reason
+    count_unanswered(kind .. "/" .. request.plan:match("~.-~.-~(.-)~"))
+    if must_discard_body(txn) then
+        request.own = own
+        txn:set_var("txn.discards_body", true)
+        txn:set_var("txn.edits_response", true)
+        return act.CONTINUE
+    end
+    local headers = build_headers(request, own)
+    local reply = txn:reply({status = own.status, headers = headers, body = own.body})
+    txn:set_var("txn.plan", request.plan)
     txn:done(reply)
 end
 
@@ -187,11 +221,6 @@ local function rewrite(txn, request)
     if request.options.header then txn:set_var("txn.edits_response", true) end
 end
 
--- HAProxy logs an alert for each action that still waits after its client has left.
-local function has_left(channel)
-    return not channel:may_recv() and channel:input() < HALF_BUFFER
-end
-
 -- After `act.YIELD`, HAProxy runs the action again from its start.
 core.register_action("apply_options", {"http-req"}, function(txn)
     local plan = txn:get_var("txn.plan")
@@ -202,9 +231,9 @@ core.register_action("apply_options", {"http-req"}, function(txn)
     if own and own.waits and not has_left(txn.req) then
         request.wait_count = request.wait_count + 1
         request.deadline_us = request.deadline_us or now_us() + MAX_WAIT_US
-        if request.check or now_us() < request.deadline_us then
+        if now_us() < request.deadline_us then
             -- The longer a request waits, the less often it polls.
-            act.wake_time(request.check and 1 or math.min(POLL_MS * request.wait_count, 500))
+            act.wake_time(math.min(POLL_MS * request.wait_count, MAX_POLL_MS))
             return act.YIELD
         end
     end
@@ -214,7 +243,23 @@ core.register_action("apply_options", {"http-req"}, function(txn)
     return act.CONTINUE
 end)
 
+core.register_service("discard_body", "http", function(applet)
+    local request = applet:get_priv()
+    applet:set_var("txn.plan", request.plan)  -- for the log; no backend is chosen after this
+    applet:unset_var("txn.start")  -- `send` has counted the request
+    repeat until applet:receive(HALF_BUFFER) == ""
+    applet:set_status(request.own.status)
+    for name, values in pairs(build_headers(request, request.own)) do
+        applet:add_header(name, values[1])
+    end
+    applet:add_header("content-length", #request.own.body)
+    applet:start_response()
+    applet:send(request.own.body)
+end)
+
 core.register_action("edit_response", {"http-res"}, function(txn)
+    -- The rules that follow would count the answer of `discard_body` as a task's.
+    if txn:get_priv().own then return act.STOP end
     for _, header in ipairs(txn:get_priv().options.header) do
         txn.http:res_del_header(header[1])
         if header[2] ~= "" then txn.http:res_add_header(header[1], header[2]) end
@@ -225,4 +270,4 @@ end)
 
 def render_source() -> str:
     """Return the content of `FILE`."""
-    return "".join((hashes.render_source(), clients.SOURCE, passwords.SOURCE, _DOCUMENTS, _ACTIONS))
+    return "".join((clients.SOURCE, passwords.SOURCE, _DOCUMENTS, _ACTIONS))

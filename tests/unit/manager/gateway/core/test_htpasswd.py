@@ -4,7 +4,7 @@ import pytest
 
 from manager.gateway.core.htpasswd import MAX_USERS, parse_htpasswd
 
-BCRYPT = "$2y$05$" + "a" * 53
+BCRYPT = "$2y$12$" + "a" * 53
 APR1 = "$apr1$salt$" + "b" * 22
 SHA1 = "{SHA}" + "c" * 27 + "="
 TEXT = f"# staff\nalice:{BCRYPT}\n\nzoë b:{APR1}:the intern\n  carl:{SHA1} \n"
@@ -28,8 +28,8 @@ def test_file_is_read_however_it_was_saved(encoding, line_end):
         ("\na:hunter2", "line 2 has no bcrypt, MD5 or SHA-1 hash"),
         ("a:$6$hunter2$" + "d" * 86, "has no bcrypt"),
         (f"a:{BCRYPT[:-1]}", "has no bcrypt"),
-        (f"a:{BCRYPT.replace('05', '11')}", "has the bcrypt cost 11"),
-        (f"a:{BCRYPT.replace('05', '03')}", "has the bcrypt cost 3"),
+        (f"a:{BCRYPT.replace('12', '13')}", "has the bcrypt cost 13"),
+        (f"a:{BCRYPT.replace('12', '03')}", "has the bcrypt cost 3"),
         (f"a:{APR1.replace('$', '$$')}", r"each \$ doubled"),
         (f"a:{APR1}\na:{SHA1}", "line 2 repeats a user"),
         ("".join(f"u{n}:{SHA1}\n" for n in range(MAX_USERS + 1)), "more than 500 users"),
