@@ -17,7 +17,11 @@ from manager.autoscale.core.count import (
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.older_nodes import admit_for_older_nodes
-from manager.gateway.core.option_admission import admit_guards, list_guard_hazards
+from manager.gateway.core.option_admission import (
+    admit_guards,
+    describe_omitted_guards,
+    describe_removed_guards,
+)
 from manager.gateway.core.warnings import (
     iter_canary_weight_warnings,
     iter_gateway_warnings,
@@ -153,6 +157,7 @@ async def update_service(
         update_warnings = store_update(tx, service, updated, principal.author, collector)
         update_warnings += list_update_warnings(tx, service, updated)
         update_warnings += _list_unwatched_warnings(service.spec, updated.spec)
+        update_warnings += describe_omitted_guards(service.spec, updated.spec)
         update_warnings += review_service_backups(tx, service.spec, updated.spec)
         return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
 
@@ -286,10 +291,7 @@ async def roll_back_service(
             tx, service, tx.services.update(rolled_back, version=base_version), principal.author
         )
         secret_warnings = describe_kept_secrets(tx, service.previous_spec, previous)
-        guard_warnings = [
-            f"{hazard.Object}: {hazard.Message}: {hazard.Remedy}"
-            for hazard in list_guard_hazards(service.spec, previous)
-        ]
+        guard_warnings = describe_removed_guards(service.spec, previous)
         return build_rollback_response(
             tx, service.id, [*guard_warnings, *secret_warnings, *image.record(tx, service.id)]
         )

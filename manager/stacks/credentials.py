@@ -121,8 +121,7 @@ def keep_guard_secrets(changeset: Changeset, revision: StackRevision) -> StackRe
     An earlier password file could admit a user whom the deploy has removed.
     """
     tx = changeset.tx
-    guarded = tx.services.by(label=HTTP_BASIC_AUTH.name)
-    secret_ids = {secret.id for s in guarded if (secret := find_password_secret(tx, s))}
+    secret_ids = _list_password_ids(tx)
     changeset.kept_ids |= secret_ids
     kept = with_deployed_secrets(tx, revision, secret_ids)
     changeset.notes += [
@@ -203,6 +202,8 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             message = (
                 f"its rotation has failed: it returns to the value of version {earlier_version}"
             )
+    elif not _list_consumers(tx, current) and current.id in _list_password_ids(tx):
+        return  # only the gateway reads it
     else:
         stateful_services = [
             service.spec.Name
@@ -219,7 +220,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             f"it gets another value{variables_note}, and {consumer} may still have the present one"
         )
         remedy = f"if it is a password, {_DATABASE_HINT}"
-        if changeset.restores_secrets is not False:
+        if changeset.restores_secrets is not False and current.id not in _list_password_ids(tx):
             remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
     _add_hazard(changeset, f"secret {name}", message, remedy)
 
@@ -358,6 +359,12 @@ def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> 
         and bool(consumers)
         and all(map(uses_old_value, consumers))
     )
+
+
+def _list_password_ids(tx: Transaction) -> set[str]:
+    """Return the ids of the secrets whose passwords guard a service."""
+    guarded = tx.services.by(label=HTTP_BASIC_AUTH.name)
+    return {secret.id for service in guarded if (secret := find_password_secret(tx, service))}
 
 
 def _list_consumers(tx: Transaction, current: Secret) -> list[Service]:

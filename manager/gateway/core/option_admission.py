@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from manager.gateway.core.maintenance import load_page
 from manager.gateway.core.offline_nodes import list_guard_warnings
 from manager.state.core.transaction import Transaction
@@ -22,6 +24,7 @@ from skep.api.labels.row import Label
 from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_TARGET_PORT, HTTP_TRUSTED_PROXIES
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH, HTTP_MAINTENANCE
 from skep.api.labels.tasks import has_same_tasks
+from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -72,8 +75,8 @@ def admit_guards(tx: Transaction, service: Service, previous: ServiceSpec | None
 
 
 def list_guard_hazards(old: ServiceSpec, new: ServiceSpec) -> list[Hazard]:
-    """Return a hazard for each guard that a deploy or a rollback removes."""
-    return [
+    """Return a hazard for each guard that a deploy or a rollback removes, from any port."""
+    hazards = [
         Hazard(
             Kind=HazardKind.ACCESS,
             Object=f"service {new.Name}",
@@ -86,6 +89,38 @@ def list_guard_hazards(old: ServiceSpec, new: ServiceSpec) -> list[Hazard]:
         )
         for label in _list_removed_guards(old, new)
     ]
+    if not (list_guards(old.Labels) and list_guards(new.Labels)):
+        return hazards
+    guarded = {_get_published(port) for port in list_ports(old) if is_http(old, port)}
+    return hazards + [
+        Hazard(
+            Kind=HazardKind.ACCESS,
+            Object=f"service {new.Name}",
+            Message=f"its published port {port.PublishedPort or port.TargetPort} loses its guards",
+            Remedy=f"if that is not intended, add {port.TargetPort} to {HTTP_TARGET_PORT}",
+        )
+        for port in list_ports(new)
+        if _get_published(port) in guarded and not is_http(new, port)
+    ]
+
+
+def describe_removed_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """Return the hazards of `list_guard_hazards` as warnings, for commands that have no plan."""
+    return [f"{h.Object}: {h.Message}: {h.Remedy}" for h in list_guard_hazards(old, new)]
+
+
+def describe_omitted_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """Return the warnings of an update, such as that of `docker stack deploy`, that loses guards.
+
+    A spec with `maintenance=false` ends the maintenance on purpose.
+    """
+    if HTTP_MAINTENANCE.is_set(new.Labels) and not HTTP_MAINTENANCE.read(new.Labels):
+        old = replace(old, Labels=old.Labels | {HTTP_MAINTENANCE.name: "false"})
+    return describe_removed_guards(old, new)
+
+
+def _get_published(port: PortConfig) -> str:
+    return f"{port.PublishedPort or port.TargetPort}/{port.Protocol or 'tcp'}"
 
 
 def _list_removed_guards(old: ServiceSpec, new: ServiceSpec) -> list[Label[Any]]:
@@ -121,11 +156,7 @@ def _check_page(tx: Transaction, spec: ServiceSpec) -> None:
 
 def _iter_exposure_warnings(spec: ServiceSpec) -> Iterator[str]:
     guards = list_guards(spec.Labels)
-    others = [
-        f"{port.TargetPort}/{port.Protocol or 'tcp'}"
-        for port in list_ports(spec)
-        if not is_http(spec, port)
-    ]
+    others = [_get_published(port) for port in list_ports(spec) if not is_http(spec, port)]
     if guards and others:
         yield (
             f"label {guards[0]} guards only {HTTP_TARGET_PORT}, not the published "

@@ -171,3 +171,9 @@ def test_watch_period_restores_a_guard_of_the_earlier_release(shop):
 
     assert (fail_in_watch_period(shop), get_http_labels(shop)) == ("rolled_back", OFFICE)
     assert f"clients are again kept out by {LIST}" in shop.revision.Reason
+
+
+def test_new_password_file_is_no_hazard(shop):
+    shop.deploy(web("v1", LOGIN, "mallory"))
+
+    assert shop.plan(web("v1", LOGIN, "alice")).Hazards == []

@@ -1,5 +1,7 @@
 """Guards cannot be bypassed, and no deploy or rollback removes one without a word."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -15,6 +17,7 @@ from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
 
 OPEN = {"skep.http.port": "80,81"}
 GUARDED = {**OPEN, "skep.http.allowed-addresses": "10.0.0.0/8"}
+CLOSED = {**OPEN, "skep.http.maintenance": "true"}
 HOST_PORT = PortConfig(TargetPort=81, PublishMode="host")
 
 
@@ -90,3 +93,30 @@ def test_plan_and_rollbacks_name_a_guard_that_they_remove(shop):
     version = shop.get("web").meta.version_index
     (warning,) = shop.call(roll_back_service(shop.env, "shop_web", version)).Warnings
     assert hazard.Message in warning
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (GUARDED, OPEN, ["it loses the label skep.http.allowed-addresses"]),
+        (CLOSED, OPEN, ["its maintenance ends"]),
+        (CLOSED, {**OPEN, "skep.http.maintenance": "false"}, []),
+    ],
+)
+def test_update_names_a_guard_that_its_spec_omits(shop, old, new, expected):
+    shop.deploy(stack(service("web", labels=old)))
+
+    warnings = update(shop, service("web", labels=new)) or []
+
+    assert [re.split("[:,] ", warning)[1] for warning in warnings] == expected
+
+
+def test_plan_names_a_published_port_that_loses_its_guards(shop):
+    port = PortConfig(TargetPort=81, PublishedPort=8001)
+    shop.deploy(stack(service("web", labels=GUARDED, port=port)))
+
+    plan = shop.plan(stack(service("web", labels={**GUARDED, "skep.http.port": "80"}, port=port)))
+
+    (hazard,) = plan.Hazards
+    assert (hazard.Kind, hazard.Message) == ("access", "its published port 8001 loses its guards")
+    assert any(warning.endswith("not the published 8001/tcp") for warning in plan.Warnings)
