@@ -179,7 +179,7 @@ bench-gateway: test-environment ## measure the HTTP gateway: rollouts on three n
 	$(BIN)/python -m bench.gateway_proxy
 
 bench-operations: test-environment ## measure the client, remote tasks, stack plans, statistics, drains and autoscaling
-	@$(WITH_DOCKER) missed=0; for name in client tunnel compose stacks stalls stats drain autoscaling; do \
+	@$(WITH_DOCKER) missed=0; for name in client tunnel compose stacks stalls stats leader_traffic drain autoscaling; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 

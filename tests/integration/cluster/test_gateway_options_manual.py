@@ -107,9 +107,13 @@ def test_password_and_addresses_guard_the_name_and_the_port(swarm):
 
     # Without the redirect to the gateway, the kernel would balance an unguarded port by connection.
     for node in swarm:
-        shell.run(node, "nft delete $(nft list tables | grep -e '-gateway$')")
-        with pytest.raises(ConnectionRefusedError):
-            get(host_netns(swarm[0]), node.address, 8091)
+        node.freeze()  # or the daemon would restore the table at once
+        try:
+            shell.run(node, "nft delete $(nft list tables | grep -e '-gateway$')")
+            with pytest.raises(ConnectionRefusedError):
+                get(host_netns(swarm[0]), node.address, 8091)
+        finally:
+            node.thaw()
 
 
 def test_stack_file_needs_to_mount_neither_the_secret_nor_the_page(swarm):
