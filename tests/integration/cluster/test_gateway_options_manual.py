@@ -2,6 +2,7 @@
 
 import re
 from base64 import b64encode
+from functools import partial
 
 import pytest
 
@@ -94,9 +95,9 @@ def test_password_and_addresses_guard_the_name_and_the_port(swarm):
     run(swarm, example("gateway-options.md", "password-rotation"))
     wait_for(swarm, 401, host, **login("correct horse"))
     wait_for(swarm, 200, host, **login("battery staple"))
-    log = shell.run(swarm[0], "skep gateway logs")
-    assert "password is missing or wrong" in log
-    assert "horse" not in log
+    read_log = partial(shell.run, swarm[0], "skep gateway logs")
+    wait_until(lambda: "password is missing or wrong" in read_log(), "the refusal in the log")
+    assert "horse" not in read_log()
 
     run(swarm, example("gateway-options.md", "addresses"))
     wait_for(swarm, 403, host, **login("battery staple"), **{"X-Forwarded-For": "203.0.113.7"})
