@@ -69,6 +69,7 @@ def test_copy_that_a_move_keeps_is_listed_until_it_is_pruned(swarm, manager):
     assert get_volume(manager) == volume | {"Copies": []}
 
 
+@pytest.mark.timeout(360)  # a notification waits 20 s for the start, and 30 s or more for the end
 def test_failing_backup_is_reported_until_one_succeeds(manager):
     def set_hook(command):
         label = f"skep.backup.before={command}"
