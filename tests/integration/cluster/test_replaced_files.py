@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import UpgradableHost, copy_checkout
 from tests.integration.cluster.services import create_service, wait_for_tasks
@@ -27,6 +29,7 @@ def replace_files(installation: Path, old_pids: list[int]) -> None:
         file.write_text(text + guard)
 
 
+@pytest.mark.timeout(300)  # it takes most of the default two minutes beside other clusters
 def test_features_work_at_their_first_use_after_the_files_were_replaced(tmp_path: Path) -> None:
     context = tmp_path / "context"
     context.mkdir()

@@ -119,6 +119,7 @@ def list_stack_objects(manager: Host) -> list[str]:
     return [object_id for listing in listings for object_id in listing.stdout.split()]
 
 
+@pytest.mark.timeout(300)  # five deploys, and the start and end of a swarm of its own
 def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower: Host) -> None:
     output = shell.run(follower, example("stacks.md", "first", LOCAL))
     assert output.endswith("Revision 1 of stack blog is deployed.\n")
