@@ -42,11 +42,11 @@ def is_recent(time_ns: int, now_ns: int) -> bool:
     return now_ns - time_ns < _RECENT_WINDOW_NS
 
 
-def join_names(names: Sequence[str]) -> str:
+def join_names(names: Sequence[str], limit: int = _MAX_NAMES) -> str:
     """Join the first few names, followed by a count of the rest."""
-    omitted_count = len(names) - _MAX_NAMES
+    omitted_count = len(names) - limit
     suffix = f" and {omitted_count} more" if omitted_count > 0 else ""
-    return ", ".join(sorted(names)[:_MAX_NAMES]) + suffix
+    return ", ".join(sorted(names)[:limit]) + suffix
 
 
 def suggest_ps_command(spec: ServiceSpec) -> str:

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.reporting.finding import join_names
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
@@ -68,6 +69,4 @@ def describe_missing_nodes(unavailable: Sequence[Node], outdated: Sequence[Node]
 
 def join_node_names(names: Iterable[str]) -> str:
     """Join the first few names in alphabetical order, and count the others."""
-    ordered = sorted(names)
-    more = len(ordered) - _MAX_NAMED_NODES
-    return ", ".join(ordered[:_MAX_NAMED_NODES]) + (f" and {more} more" if more > 0 else "")
+    return join_names([*names], _MAX_NAMED_NODES)

@@ -54,9 +54,14 @@ def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
         # The run before the first crash may have been long and healthy.
         longest_run_ns=max(earlier.longest_run_ns, run_ns) if earlier else 0,
         task_id=task.id,
-        error=sanitize_line(task.status.Err or task.status.State.value, _MAX_ERROR_LENGTH),
+        error=summarize_error(task),
         recent=tuple(recent[-_MAX_RECENT_CRASHES:]),
     )
+
+
+def summarize_error(task: Task) -> str:
+    """Return a failed task's error as `CrashCount.error` stores it, so that the two compare."""
+    return sanitize_line(task.status.Err or task.status.State.value, _MAX_ERROR_LENGTH)
 
 
 def _get_recent(task: Task) -> tuple[Crash, ...]:

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.core.crash_loops import MAX_CRASHES
+from manager.orchestrator.core.crash_loops import MAX_CRASHES, summarize_error
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
@@ -28,8 +28,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from skep.api.types.tasks import TaskSpec, TaskState
-from skep.process.printable import sanitize_line
+from skep.api.types.tasks import OUT_OF_MEMORY, TaskSpec, TaskState
 from skep.process.times import HOUR_NS, MINUTE_NS
 
 DOUBT_NS: Final = MINUTE_NS
@@ -38,8 +37,6 @@ DOUBT_NS: Final = MINUTE_NS
 _MEMORY_NS: Final = HOUR_NS
 _MAX_PAUSE_NS: Final = 10 * MINUTE_NS
 _OUTLAST_FACTOR: Final = 3
-_MAX_ERROR_LENGTH: Final = 200  # as in `CrashCount.error`
-_OUT_OF_MEMORY: Final = "out of memory"
 _NODE_FAULTS: Final = (CONSTRAINTS_NOT_MET, "no space left on device")
 
 
@@ -55,12 +52,12 @@ class _Crashes(Struct, frozen=True, kw_only=True):
 
     @property
     def is_serious(self) -> bool:
-        return self.count > 1 or self.is_final or self.error.endswith(_OUT_OF_MEMORY)
+        return self.count > 1 or self.is_final or self.error.endswith(OUT_OF_MEMORY)
 
     def is_conclusive(self, now_ns: int) -> bool:
         # A service that this slot needs may be on a node whose loss is not known yet.
         is_confirmed = self.is_serious and now_ns >= self.first_ns + OUTAGE_DETECTION_NS
-        return is_confirmed or self.error.endswith(_OUT_OF_MEMORY)
+        return is_confirmed or self.error.endswith(OUT_OF_MEMORY)
 
     def is_looping(self, now_ns: int) -> bool:
         pause_ns = min(max(_OUTLAST_FACTOR * self.run_ns, DOUBT_NS), _MAX_PAUSE_NS)
@@ -151,7 +148,7 @@ def _iter_records(tasks: Sequence[Task], since_ns: int) -> Iterator[tuple[Task, 
                 first_ns=task.ended_ns,
                 last_ns=task.ended_ns,
                 run_ns=task.ended_ns - task.running_ns if task.running_ns else 0,
-                error=sanitize_line(task.status.Err or task.status.State.value, _MAX_ERROR_LENGTH),
+                error=summarize_error(task),
                 is_final=is_finished(task, task.ended_ns),
             )
             yield task, crash

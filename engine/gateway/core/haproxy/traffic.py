@@ -106,14 +106,12 @@ class TrafficMeter:
     def _add_response_row(self, row: TableRow, responses: int, errors: int) -> None:
         old_responses, old_errors = self._rows.get(row, (0, 0))
         self._rows[row] = responses, errors
-        count, failed = (
-            _measure_growth(old_responses, responses),
-            _measure_growth(old_errors, errors),
-        )
+        count = _measure_growth(old_responses, responses)
+        failed = _measure_growth(old_errors, errors)
         parts = row.key.split("/")
-        if (count or failed) and ":" in parts[
-            0
-        ]:  # not a task: a newer worker, or none in older releases
+        # A newer worker is no task, and the keys of older releases name no server.
+        is_task = ":" in parts[0]
+        if (count or failed) and is_task:
             bucket, _, status = parts[1].partition("-")
             kind = classify_status(int(status))
             self._counts[parts[2], parse_task_id(parts[0])] += RequestCount(

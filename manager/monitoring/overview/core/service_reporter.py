@@ -11,11 +11,12 @@ from manager.monitoring.overview.core.recent_changes import WINDOW_NS, RecentCha
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from skep.api.types.node_health import TaskFault
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.tasks import OUT_OF_MEMORY
 from skep.process.times import to_api_time
 
-_LOCAL_REASONS: Final = ("out-of-memory", "volume-full", "volume-low")
+_LOCAL_REASONS: Final = tuple(TaskFault)
 
 
 class ServiceReporter(Struct, frozen=True):
