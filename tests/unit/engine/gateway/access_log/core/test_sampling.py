@@ -37,6 +37,31 @@ def test_flood_leaves_room_for_errors_slow_requests_and_other_services():
     assert sum(1 + record.omitted for record in records) == 20_012
 
 
+def test_lasting_flood_is_sampled_from_the_start_of_each_second_until_it_ends():
+    sampler, counts = Sampler(), [5000, 5000, 900, 900]
+
+    seconds = [
+        sampler.select(build_lines(n, second=1700000000 + i))[0] for i, n in enumerate(counts)
+    ]
+
+    assert [len(records) for records in seconds] == [1101, 101, 101, 900]
+    assert [sum(1 + record.omitted for record in records) for records in seconds] == counts
+
+
+def test_flood_does_not_affect_requests_after_a_pause():
+    records, _ = Sampler().select([*build_lines(5000), *build_lines(900, second=1700000005)])
+
+    assert len(records) == 1101 + 900
+
+
+def test_late_line_of_the_previous_second_does_not_end_the_sampling():
+    later = build_lines(2000, second=1700000001)
+
+    records, _ = Sampler().select([*build_lines(5000), *later, *build_lines(1), *later])
+
+    assert len(records) == 1101 + 101
+
+
 def test_errors_are_kept_when_many_services_have_used_up_the_room_for_ordinary_requests():
     flood = [line for n in range(50) for line in build_lines(200, f"s{n},--,200")]
 
