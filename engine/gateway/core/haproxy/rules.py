@@ -36,11 +36,7 @@ from engine.gateway.core.haproxy.listeners import (
 from engine.gateway.core.haproxy.options.action import DISCARD_RULE
 from engine.gateway.core.haproxy.options.action import RULES as OPTION_RULES
 from engine.gateway.core.haproxy.paths import render_path_rules
-from engine.gateway.core.haproxy.sticky import (
-    IS_STICKY,
-    render_task_cookie_rules,
-    render_task_side_rule,
-)
+from engine.gateway.core.haproxy.sticky import render_task_cookie_rules, render_task_side_rule
 from engine.gateway.core.haproxy.syntax import render_syntax_rules
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
@@ -61,6 +57,8 @@ _RETURN_NOT_FOUND: Final = f'return status 404 {_PLAIN_TEXT} string "unknown hos
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
+# The last part of the destination is empty. Comparing a plan's end is cheaper than finding a field.
+_IS_STEADY_AND_NOT_STICKY: Final = f"{{ var(txn.plan) -m end ~~|{SplitMode.STEADY} }}"
 _MAX_RETRYABLE_BODY_BYTES: Final = 16384
 MAX_WAITING_REQUESTS: Final = 1000
 """Limits each service's cold-start queue, so that a failed start cannot exhaust the connections."""
@@ -119,7 +117,8 @@ def _render_acme_and_redirect_rules() -> str:
     thumbprint = f"str(acme/),concat(,txn.host),map({ROUTES})"
     return rf"""
 http-request return status 200 {_PLAIN_TEXT} lf-string '%[path,field(4,/)].%[{thumbprint}]' \
-    if {{ path_reg '^/\.well-known/acme-challenge/[A-Za-z0-9_-]{{1,200}}$' }} \
+    if {{ path_beg /.well-known/ }} \
+    {{ path_reg '^/\.well-known/acme-challenge/[A-Za-z0-9_-]{{1,200}}$' }} \
     {{ {thumbprint} -m found }} {name_reason("acme-challenge")}
 acl has_certificate str(https/),concat(,txn.host),map({ROUTES}) -m found
 acl has_certificate var(txn.wildcard),regsub(^,https/),map({ROUTES}) -m found
@@ -152,7 +151,7 @@ def _render_backend_rules(scheme: str, reject_action: str, reason: str) -> str:
 # A connection that a task upgraded to HTTP/2 would be a tunnel past all rules.
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
 {counting.render_request_rules(_has_mode(SplitMode.STEADY))}
-http-request allow if {_has_mode(SplitMode.STEADY)} !{IS_PROXIED} !{IS_STICKY}
+http-request allow if {_IS_STEADY_AND_NOT_STICKY} !{IS_PROXIED}
 {render_proxied_client_rules(scheme)}
 {render_task_cookie_rules()}
 http-request allow if {_has_mode(SplitMode.STEADY)}
@@ -183,8 +182,7 @@ def _render_retryable_rules() -> str:
     A request is retryable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
     buffer. WebSockets and event streams are excluded, so that they survive a short outage.
     """
-    backend = "var(txn.plan),field(7,~)"
-    conditions = f"{{ {backend},nbsrv gt 0 }} !is_streamed"
+    conditions = "{ var(txn.plan),field(7,~),set-var(txn.backend),nbsrv gt 0 } !is_streamed"
     return rf"""
 acl is_streamed req.hdr_val(content-length) gt {_MAX_RETRYABLE_BODY_BYTES}
 acl is_streamed req.fhdr(transfer-encoding) -m found
@@ -192,7 +190,7 @@ acl is_streamed req.fhdr(expect) -m found
 acl is_streamed req.fhdr(upgrade) -m found
 acl is_streamed req.fhdr(accept) -m beg -i text/event-stream
 # Over HTTP/2, a body of unknown length has no header at all.
-use_backend %[{backend}] if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
+use_backend %[var(txn.backend)] if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
     || {{ method PUT }} {{ req.fhdr(content-length) -m found }} {conditions}
 """
 

@@ -12,7 +12,7 @@ from typing import Final
 from engine.gateway.core.haproxy.entries import ROUTES, SAMPLE_RANGE, TASK_COOKIE, TOKEN_BYTES
 
 _STICKY: Final = "var(txn.plan),field(8,~)"
-IS_STICKY: Final = f"{{ {_STICKY} -m beg {TASK_COOKIE} }}"
+_IS_STICKY: Final = f"{{ {_STICKY} -m beg {TASK_COOKIE} }}"
 # HAProxy cannot fetch a cookie whose name is in a variable, so the name precedes the headers.
 _FIND_TOKEN: Final = rf"(?s)^([^.]++)\.([0-9]++)(?:.*?[ ;]\1=([0-9A-F]{{{2 * TOKEN_BYTES}}}))?.*"
 
@@ -23,7 +23,7 @@ def render_task_cookie_rules() -> str:
     `txn.task` is the task's entry in the routes map; backends read their server from it.
     """
     return rf"""
-http-request set-var-fmt(txn.sticky) '%[{_STICKY}] %[req.hdrs]' if {IS_STICKY}
+http-request set-var-fmt(txn.sticky) '%[{_STICKY}] %[req.hdrs]' if {_IS_STICKY}
 http-request set-var(txn.task_id) \
     'var(txn.sticky),regsub("{_FIND_TOKEN}","task/\2/\3"),map({ROUTES}),set-var(txn.task),\
     field(1,|)' if {{ var(txn.sticky) -m found }}

@@ -38,7 +38,7 @@ http-request deny status 400 content-type text/plain string "malformed request\n
     hdr connection close \
     if !{{ req.hdrs -m reg '{_VALID_HEADERS}' }} {reason} \
     || !{{ url -m reg '{_VALID_URL}' }} {reason} \
-    || !{{ req.ver -m reg '^[0-9]\.[0-9]$' }} {reason}
+    || !{{ req.ver 1.1 2.0 }} !{{ req.ver -m reg '^[0-9]\.[0-9]$' }} {reason}
 # RFC 9112, 3.2.2: the host in an absolute URL replaces the header.
 http-request set-header host '%[url,regsub("^(?:{_SCHEME_AND_USER})?({_HOST}).*","\1")]' \
     if !{{ url -m beg / * }} {{ fc_http_major 1 }}
