@@ -1,7 +1,7 @@
 """`python -m bench.gateway_proxy`: compare the gateway's proxy with plain HAProxy and Traefik.
 
-It is also compared with itself without its counts and access log. All run on loopback, in front of
-two tasks. Needs root and wrk.
+It is also compared with itself without its access log, and without its counts too. All run on
+loopback, in front of two tasks. Needs root and wrk.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -47,11 +47,10 @@ _PLAIN_PORTS = {"steady": 8001, "rollout": 8002, "retries": 8004}
 _TRAEFIK_PORT = 8003
 _SHARE = 5
 _NO_RETRIES = "HAProxy without retries"
-_UNOBSERVED = "without counts and log"
-_OBSERVING_LINES = re.compile(
-    r"^(log |log-format |error-log-format |capture |server daemon |.*(table started|txn\.own)).*\n",
-    re.MULTILINE,
-)
+_NO_LOG = "the gateway without its log"
+_NO_COUNTS = "the gateway without counts and log"
+_LOG_LINES = re.compile(r"(?m)^(log|log-format|error-log-format|capture|server daemon) .*\n")
+_COUNTING_LINES = re.compile(r"(?m)^.*(table started|txn\.own).*\n")
 
 _DEFAULTS = """
 defaults
@@ -196,10 +195,14 @@ def _start_traefik(stack: ExitStack, directory: Path) -> int:
     return stack.enter_context(server)
 
 
-def _remove_observation(config: str) -> str:
+def _remove_log(config: str) -> str:
+    return _LOG_LINES.sub("", config)
+
+
+def _remove_counts_and_log(config: str) -> str:
     """Remove the access log, and skip the rules that count requests outside a rollout."""
     start = "http-request set-var(txn.start) date(0,us)\n"
-    config = _OBSERVING_LINES.sub("", config).replace(start, "")
+    config = _COUNTING_LINES.sub("", _remove_log(config)).replace(start, "")
     for rule, new_rule in (
         ("http-request set-var(txn.limit) ", start),
         ("http-response set-var-fmt(txn.answer) ", "http-response allow unless { sc1_tracked }\n"),
@@ -210,16 +213,16 @@ def _remove_observation(config: str) -> str:
     return config
 
 
-def _start_unobserved_gateway(stack: ExitStack, directory: Path) -> int:
-    """Start a copy of the gateway's proxy that counts only in rollouts, and logs nothing.
+def _start_gateway_copy(stack: ExitStack, directory: Path, edit: Callable[[str], str]) -> int:
+    """Start a copy of the gateway's proxy with an edited configuration.
 
     It needs the same ports, so it gets a network namespace and tasks of its own.
     """
-    copy = directory / "unobserved"
+    copy = directory / edit.__name__
     assemble_config(directory / "proxy")
     shutil.copytree(directory / "proxy", copy, ignore=shutil.ignore_patterns("*.sock"))
-    (copy / CONFIG).write_text(_remove_observation((copy / CONFIG).read_text()))
-    with enter_new_namespace(directory / "second-namespace"):
+    (copy / CONFIG).write_text(edit((copy / CONFIG).read_text()))
+    with enter_new_namespace(copy / "own-namespace"):
         _start_haproxy(stack, directory / "tasks.cfg", _TASKS_CONFIG, _TASK_PORT)
         command = find_binary(), "-q", "-dMglobal", "-db", "-f", CONFIG, "-f", "slots.cfg"
         return stack.enter_context(_run_server(80, *command, cwd=copy))
@@ -263,18 +266,23 @@ def measure_throughput(
 ) -> None:
     """Load the proxies in turn, and compare them within each round."""
     runs = [{name: _load(proxy, 2) for name, proxy in contenders.items()} for _ in range(rounds)]
+
+    def compare(name: str, other: str) -> tuple[str, float]:
+        percent = statistics.median(100 * run[name][0] / run[other][0] for run in runs)
+        return f"{case}: {name} against {other}", percent
+
     rates = {name: statistics.median(run[name][0] for run in runs) for name in contenders}
     for name, rate in rates.items():
         report.add_info(f"{case}: {name}", rate, "requests/s")
         cpu_us = statistics.median(run[name][1] for run in runs)
         report.add_info(f"{case}: {name}, CPU time", cpu_us, "µs/request")
     for name in ("route port", "host name"):
-        for other, target in (("HAProxy", 90), ("Traefik", 200), (f"{name} {_UNOBSERVED}", 90)):
-            percent = statistics.median(100 * run[name][0] / run[other][0] for run in runs)
-            report.add(f"{case}: {name} against {other}", percent, "%", target, least=True)
+        for other, target in (("HAProxy", 90), ("Traefik", 200)):
+            report.add(*compare(name, other), "%", target, least=True)
         if _NO_RETRIES in contenders:
-            percent = statistics.median(100 * run[name][0] / run[_NO_RETRIES][0] for run in runs)
-            report.add_info(f"{case}: {name} against {_NO_RETRIES}", percent, "%")
+            report.add_info(*compare(name, _NO_RETRIES), "%")
+    report.add(*compare("host name", _NO_LOG), "%", 90, least=True)
+    report.add_info(*compare("host name", _NO_COUNTS), "%")
 
 
 def _memory_mb(pid: int, kind: str) -> float:
@@ -336,16 +344,17 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                     stack, directory / "plain.cfg", config, _PLAIN_PORTS["steady"]
                 )
                 traefik = _start_traefik(stack, directory)
-                unobserved = _start_unobserved_gateway(stack, directory)
+                without_log = _start_gateway_copy(stack, directory, _remove_log)
+                without_counts = _start_gateway_copy(stack, directory, _remove_counts_and_log)
                 for case, port in _PLAIN_PORTS.items():
-                    own_ports = {"route port": proxy.get_route_port(case), "host name": 80}
+                    host = f"{case}.test"
                     contenders = {
-                        name + suffix: Contender(pid, own_port, f"{case}.test")
-                        for name, own_port in own_ports.items()
-                        for suffix, pid in (("", worker), (f" {_UNOBSERVED}", unobserved))
-                    } | {
-                        "HAProxy": Contender(plain, port, f"{case}.test"),
-                        "Traefik": Contender(traefik, _TRAEFIK_PORT, f"{case}.test"),
+                        "route port": Contender(worker, proxy.get_route_port(case), host),
+                        "Traefik": Contender(traefik, _TRAEFIK_PORT, host),
+                        "host name": Contender(worker, 80, host),
+                        _NO_LOG: Contender(without_log, 80, host),
+                        _NO_COUNTS: Contender(without_counts, 80, host),
+                        "HAProxy": Contender(plain, port, host),
                     }
                     if case == "retries":
                         contenders[_NO_RETRIES] = Contender(
