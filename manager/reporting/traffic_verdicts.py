@@ -26,6 +26,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     message:     the current figures. It has no program output, and names no other service.
     task_id:     the task with the most affected requests; "" if they reached no task.
     slow_ms:     for `SLOW_RESPONSES`, the latency above which a response counts as slow.
+    has_grpc_errors:  for `ERROR_RATE`, some failed requests have a status below 500.
     """
 
     reason: str
@@ -35,6 +36,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     task_id: str = ""
     slow_ms: int = 0
     last_ns: int = 0
+    has_grpc_errors: bool = False
 
 
 class TrafficVerdicts:

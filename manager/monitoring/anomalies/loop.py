@@ -27,6 +27,7 @@ from manager.reporting.traffic_verdicts import (
     TrafficVerdicts,
 )
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.types.gateway import StatusClass
 from skep.api.types.overview import FindingLevel as Level
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice, iter_batches
@@ -51,6 +52,7 @@ class _Suspicion:
     started_ns: int
     attribution: Attribution = field(default_factory=Attribution)
     next_attribution_s: float = -inf
+    has_grpc_errors: bool = False
 
 
 @dataclass(slots=True)
@@ -169,6 +171,8 @@ class AnomalyLoop:
             for task in filter(None, map(self._store.view().tasks.get, task_ids)):
                 count = self._traffic.sum_task(task.id, since_s)
                 rows.append(TaskHits(task, *judge.count_hits(count)))
+                if count.errors > count.count_status(StatusClass.SERVER_ERROR):
+                    suspicion.has_grpc_errors = True
         attribution = attribute_hits(self._store.view(), rows)
         if attribution.task_id:  # a quiet service may have had no request in the window
             suspicion.attribution = attribution
@@ -204,4 +208,5 @@ def _describe(
         message=message,
         task_id=suspicion.attribution.task_id,
         slow_ms=slow_ms,
+        has_grpc_errors=suspicion.has_grpc_errors,
     )

@@ -29,17 +29,24 @@ def check_traffic(
 ) -> Iterator[Finding]:
     """Report the leader's verdicts on a service's traffic."""
     for problem in problems:
-        option = (
-            "--status 5xx" if problem.reason == ERROR_RATE else f"--slower-than {problem.slow_ms}ms"
-        )
         yield reporter.report(
             problem.level,
             problem.reason,
             problem.message,
-            f"skep gateway logs --service {reporter.service.spec.Name} {option} --tail 20",
+            _suggest_log_command(reporter.service.spec.Name, problem),
             task_id=problem.task_id,
             started_ns=problem.started_ns,
         )
+
+
+def _suggest_log_command(name: str, problem: TrafficProblem) -> str:
+    """Return a command that shows the requests that a problem has counted."""
+    command = f"skep gateway logs --service {name}"
+    if problem.reason != ERROR_RATE:
+        command += f" --slower-than {problem.slow_ms}ms"
+    elif not problem.has_grpc_errors:  # the access log shows a failed gRPC call with the status 200
+        command += " --status 5xx,0"
+    return f"{command} --tail 20"
 
 
 def group_task_problems(

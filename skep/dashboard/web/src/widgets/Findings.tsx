@@ -67,7 +67,7 @@ function listLinks(
   const wantsLog = TaskID || /(service|stack) logs /.test(Command);
   if (!may("logs service")) return links;
   if (Kind === "service" && / gateway logs /.test(Command)) {
-    const [status, slower] = [/--status (\w+)/, /--slower-than (\w+)/].map(
+    const [status, slower] = [/--status ([\w,]+)/, /--slower-than (\w+)/].map(
       (flag) => flag.exec(Command)?.[1],
     );
     links.push([

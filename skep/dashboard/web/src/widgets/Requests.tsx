@@ -21,7 +21,7 @@ const MAX_REQUESTS = 100;
 const MAX_GAPS = 3;
 const KINDS: [string, string][] = [
   ["", "All"],
-  ["5xx", "5xx"],
+  ["5xx,0", "Failed"],
   ["4xx", "4xx"],
   ["refused", "Refused"],
 ];

@@ -85,6 +85,15 @@ async def test_errors_are_attributed_to_a_task_or_node(leader, errors, place):
     assert (problem.task_id, problem.started_ns) == ("t1", NOW_NS + 62 * SECOND_NS)
 
 
+@pytest.mark.parametrize(
+    ("statuses", "has_grpc_errors"), [((25,), True), ((0, 0, 0, 0, 0, 25), False)]
+)
+async def test_errors_without_a_5xx_status_are_grpc_errors(leader, statuses, has_grpc_errors):
+    (problem,) = await leader.serve(10, t1=replace(count(25, 25), statuses=statuses))
+
+    assert problem.has_grpc_errors is has_grpc_errors
+
+
 async def test_problem_that_outlasts_its_errors_has_the_time_of_the_last(leader):
     await leader.serve(60)
     await leader.serve(20, t1=count(25, 25))

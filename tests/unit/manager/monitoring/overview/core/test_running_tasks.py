@@ -1,7 +1,16 @@
 """Findings about traffic, and about the problems that nodes report for their tasks."""
 
+import re
+from urllib.parse import urlencode
+
+import pytest
+
+from engine.gateway.access_log.core.filters import is_match
+from engine.gateway.access_log.core.records import LogRecord
 from manager.access.core.view import ScopedView
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from skep.api.http.gateway_logs import parse_log_filter
+from skep.api.http.query import Arguments, parse_pairs
 from skep.api.types.node_health import HealthReport, TaskProblem
 from skep.api.types.overview import FindingLevel
 
@@ -52,3 +61,21 @@ async def test_problems_are_shown_only_in_their_scope(shop):
 
     assert [finding.Reason for finding in own] == ["volume-full", "error-rate"]
     assert shop.list_problems(ScopedView(shop.view.state, {"blog"}), **observed) == []
+
+
+@pytest.mark.parametrize(("has_grpc_errors", "shown"), [(False, [0, 502]), (True, [0, 200, 502])])
+async def test_suggested_command_shows_every_kind_of_failed_request(shop, has_grpc_errors, shown):
+    await shop.add_service("web")
+    errors = TrafficProblem(
+        reason=ERROR_RATE,
+        level=FindingLevel.ERROR,
+        started_ns=1,
+        message="x",
+        has_grpc_errors=has_grpc_errors,
+    )
+
+    (finding,) = shop.list_problems(traffic_problems={"web": [errors]})
+
+    query = urlencode(re.findall(r"--(\S+) (\S+)", finding.Command))
+    wanted = parse_log_filter(Arguments(parse_pairs(query.encode())))
+    assert [code for code in (0, 200, 502) if is_match(LogRecord(1, status=code), wanted)] == shown
