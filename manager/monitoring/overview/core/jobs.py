@@ -20,10 +20,14 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
-from skep.process.times import DAY_NS, MINUTE_NS
+from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS
 
 _MIN_OVERDUE_NS: Final = 10 * MINUTE_NS
 _OVERDUE_FACTOR: Final = 3
+# Before the next run is due, only the job's own past shows a hang, so the margins are wider.
+_MIN_HUNG_NS: Final = HOUR_NS
+_HUNG_FACTOR: Final = 10
+_MIN_EARLIER_RUNS: Final = 3
 
 
 class FailedRuns(Struct, frozen=True):
@@ -81,21 +85,25 @@ def check_scheduled_job(reporter: ServiceReporter) -> Iterator[Finding]:
 
 
 def check_overdue_run(reporter: ServiceReporter) -> Iterator[Finding]:
-    """Report a run that has outlasted its schedule, and takes far longer than earlier runs."""
+    """Report a run that takes far longer than earlier runs; sooner if the next run is due."""
     tasks, now_ns = reporter.view.tasks.by(service=reporter.service.id), reporter.now_ns
     running = [task for task in tasks if task.status.State is TaskState.RUNNING and task.running_ns]
     if (task := min(running, key=lambda task: task.running_ns, default=None)) is None:
         return
-    completed = (t for t in tasks if t.status.State is TaskState.COMPLETE and t.running_ns)
+    completed = [t for t in tasks if t.status.State is TaskState.COMPLETE and t.running_ns]
     usual_ns = max((t.ended_ns - t.running_ns for t in completed), default=0)
-    if now_ns - task.running_ns < max(_MIN_OVERDUE_NS, _OVERDUE_FACTOR * usual_ns):
+    run_ns = now_ns - task.running_ns
+    if run_ns < max(_MIN_OVERDUE_NS, _OVERDUE_FACTOR * usual_ns):
         return
     try:
         schedule = parse_schedule(reporter.service.spec)
     except InvalidSpec:  # the job's status reports this
         return
-    if schedule is not None and 0 < schedule.next_ns(task.running_ns) <= now_ns:
-        message = f"its run has lasted {format_span(now_ns - task.running_ns)}, past the next one"
+    is_next_due = schedule is not None and 0 < schedule.next_ns(task.running_ns) <= now_ns
+    has_past = len({t.job_iteration for t in completed} - {task.job_iteration}) >= _MIN_EARLIER_RUNS
+    if is_next_due or (has_past and run_ns >= max(_MIN_HUNG_NS, _HUNG_FACTOR * usual_ns)):
+        message = f"its run has lasted {format_span(run_ns)}"
+        message += ", past the next one" if is_next_due else ""
         message += f"; earlier runs took up to {format_span(usual_ns)}" if usual_ns else ""
         yield reporter.report(Level.WARNING, "job-overdue", message, task_id=task.id)
 

@@ -1,5 +1,7 @@
 """A scheduled job's failure stays reported until a run succeeds."""
 
+import pytest
+
 from manager.state.objects.service import JobRun, Revision, Service
 from skep.api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
 from skep.api.types.tasks import RestartPolicy, TaskSpec, TaskState
@@ -59,3 +61,24 @@ async def test_hung_run_is_reported_once_the_next_is_due(shop):
     await start_run(shop, 2)
     shop.wait(25 * 3600)
     assert shop.list_problems() == []
+
+
+@pytest.mark.parametrize(
+    ("earlier_runs_s", "limit_s"),
+    [([5, 5, 5], 3600), ([60, 1200, 60], 12_000), ([5, 5], None)],
+)
+async def test_hung_run_is_reported_early_if_earlier_runs_were_far_shorter(
+    shop, earlier_runs_s, limit_s
+):
+    for iteration, duration_s in enumerate(earlier_runs_s):
+        task = await start_run(shop, iteration)
+        shop.wait(duration_s)
+        await shop.end(task, state=TaskState.COMPLETE)
+    shop.wait(86_400 - shop.cluster.now_ns // 10**9 % 86_400 + 12 * 3600)  # it starts at midnight
+    await start_run(shop, 9)
+
+    shop.wait((limit_s or 20 * 3600) - 1)
+    assert shop.list_problems() == []
+    shop.wait(1)
+
+    assert [f.Reason for f in shop.list_problems()] == (["job-overdue"] if limit_s else [])
