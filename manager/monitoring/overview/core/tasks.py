@@ -96,25 +96,41 @@ def check_tasks(
     is_steady = slot_counts is not None and slot_counts.steady_count >= get_replicas(service.spec)
     are_slots_filled = is_steady or summaries.get("is_complete", service)
     findings = [] if are_slots_filled else [*_check_slots(reporter, summaries, slot_counts)]
-    yield from findings
+    crashes = _list_crash_findings(reporter, summaries, slot_counts, is_steady=is_steady)
+    yield from _merge_crashes(findings, crashes)
     has_error = any(finding.Level is Level.ERROR for finding in findings)
     if service.job is not None and SCHEDULE.is_set(service.spec.Labels) and not has_error:
         yield from check_scheduled_job(reporter)
         yield from check_overdue_run(reporter)
     if not findings and not are_slots_filled:
         yield from _check_late_exits(reporter)
-    if any(finding.Reason == "crash-loop" for finding in findings):
-        return
+
+
+def _list_crash_findings(
+    reporter: ServiceReporter,
+    summaries: TaskSummaries,
+    slot_counts: SlotCounts | None,
+    *,
+    is_steady: bool,
+) -> list[Finding]:
+    view, service = reporter.view, reporter.service
     if slot_counts is None:
         tasks = summaries.compute("crashed", service, list_tasks_with_crashes)
     else:
         tasks = [] if is_steady else _list_slot_tasks(view, service, slot_counts.unsteady_slots)
         ids = set(slot_counts.restarted_ids) - {task.id for task in tasks}
         tasks += map(view.tasks.require, sorted(ids))
-    has_exit = any(finding.TaskID for finding in findings)
-    for finding in check_crashes(reporter, tasks) if tasks else ():
-        if finding.Reason == "crash-loop" or not has_exit:  # do not report the same crash twice
-            yield finding
+    return [*check_crashes(reporter, tasks)] if tasks else []
+
+
+def _merge_crashes(unfilled: list[Finding], crashes: list[Finding]) -> list[Finding]:
+    """Combine the findings about unfilled slots and about crashes, so that no crash shows twice."""
+    if not crashes or any(finding.Reason == "crash-loop" for finding in unfilled):
+        return unfilled
+    if loops := [finding for finding in crashes if finding.Reason == "crash-loop"]:
+        task_ids = {loop.TaskID for loop in loops if loop.Level is Level.ERROR}
+        return [finding for finding in unfilled if finding.TaskID not in task_ids] + loops
+    return unfilled if any(finding.TaskID for finding in unfilled) else unfilled + crashes
 
 
 def _check_late_exits(reporter: ServiceReporter) -> Iterator[Finding]:

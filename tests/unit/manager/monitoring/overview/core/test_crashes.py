@@ -87,6 +87,16 @@ async def test_slow_loop_of_kills_is_one_error_with_the_limit(shop):
     assert finding.Message.endswith("out of memory (its limit is 64 MiB)")
 
 
+async def test_slow_loop_is_one_finding_between_two_tasks(shop):
+    task = await shop.add_service("web")
+    for _ in range(3):
+        shop.wait(20)
+        task = await shop.crash(task)
+    await shop.put(replace(task, status=TaskStatus(State=TaskState.READY), running_ns=0))
+
+    assert [(f.Level, f.Reason) for f in shop.list_problems()] == [("error", "crash-loop")]
+
+
 async def test_crash_loop_is_reported_without_any_ended_task(shop):
     task = await shop.add_service("web")
     await shop.put(
