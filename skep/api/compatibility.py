@@ -213,6 +213,12 @@ FINDING_DETAILS: Final = BehaviorChange(
     "also has the change that came just before it, and its task's last lines",
     level=CompatibilityLevel.V0_4,
 )
+NEW_LEADER_WARNING: Final = BehaviorChange(
+    "`skep status`, in the first 15 seconds of a new leader, if services had requests just before",
+    "does not mention that their requests are not judged yet",
+    "has the warning `incomplete`, so `--strict` exits with 1",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",
@@ -434,6 +440,18 @@ CORRECTIONS: Final = (
         "a volume that is low on space",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
+    ),
+    _ungated(
+        "a scheduled job whose run takes far longer than usual, or is still going when "
+        "the next is due",
+        "is not reported",
+        "is the warning `job-overdue` of `skep status`, so `--strict` exits with 1",
+    ),
+    _ungated(
+        "a task with `skep.may-exit` that exits with 0 after five minutes or more, if "
+        "nothing needs it",
+        "is the error `exited` of `skep status`, unless it is restarted",
+        "is at most the warning `exited`, so only `--strict` exits with 1",
     ),
     _ungated(
         "`skep.depends_on` for a release that has run",

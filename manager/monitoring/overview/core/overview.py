@@ -51,7 +51,7 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
 from manager.trust.core.findings import check_trust
-from skep.api.compatibility import SUGGESTED_COMMANDS
+from skep.api.compatibility import NEW_LEADER_WARNING, SUGGESTED_COMMANDS
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.node_health import HealthReport
@@ -142,7 +142,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     if observed.has_leader and observed.gateway_reports is None:
         message = "the leader is slow or runs an older version: some checks were skipped"
         yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep cluster status")
-    elif observed.is_traffic_unjudged:
+    elif observed.is_traffic_unjudged and not is_change_disabled(view, NEW_LEADER_WARNING):
         message = "the leader is new, and has not judged the services' requests yet"
         yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep top traffic")
 

@@ -4,11 +4,13 @@ import re
 from urllib.parse import urlencode
 
 import pytest
+from msgspec.structs import replace
 
 from engine.gateway.access_log.core.filters import is_match
 from engine.gateway.access_log.core.records import LogRecord
 from manager.access.core.view import ScopedView
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.http.gateway_logs import parse_log_filter
 from skep.api.http.query import Arguments, parse_pairs
 from skep.api.types.node_health import HealthReport, TaskProblem
@@ -79,3 +81,13 @@ async def test_suggested_command_shows_every_kind_of_failed_request(shop, has_gr
     query = urlencode(re.findall(r"--(\S+) (\S+)", finding.Command))
     wanted = parse_log_filter(Arguments(parse_pairs(query.encode())))
     assert [code for code in (0, 200, 502) if is_match(LogRecord(1, status=code), wanted)] == shown
+
+
+@pytest.mark.parametrize(("level", "is_reported"), [("0.3.0", False), ("0.4.0", True)])
+async def test_warning_of_a_new_leader_needs_the_level(shop, level, is_reported):
+    (cluster,) = shop.view.clusters
+    await shop.put(replace(cluster, compatibility_level=CompatibilityLevel(level)))
+
+    problems = shop.inspect(is_traffic_unjudged=True).Problems
+
+    assert ("incomplete" in [finding.Reason for finding in problems]) is is_reported
