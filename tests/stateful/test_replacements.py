@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 import pytest
 from msgspec.structs import replace
 
+from manager.monitoring.overview.core.credentials import check_credentials
 from manager.monitoring.overview.core.deploys import check_update
-from manager.monitoring.overview.core.tasks import check_credentials
 from manager.stacks.deploy import deploy_stack
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import mark_paused

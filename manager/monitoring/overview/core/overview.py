@@ -30,6 +30,7 @@ from manager.monitoring.overview.core.cluster import (
     check_root_rotation,
     check_versions,
 )
+from manager.monitoring.overview.core.credentials import check_credentials
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.recent_changes import RecentChanges
@@ -40,7 +41,7 @@ from manager.monitoring.overview.core.running_tasks import (
     group_task_problems,
 )
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
-from manager.monitoring.overview.core.tasks import check_credentials, check_tasks
+from manager.monitoring.overview.core.tasks import check_tasks
 from manager.orchestrator.data_loss.core.hazards import check_stranded_data, list_cluster_risks
 from manager.overload.core.lag import check_evictions, check_overload
 from manager.reporting.finding import FindingCheck, FindingSubject

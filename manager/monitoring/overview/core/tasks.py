@@ -1,17 +1,14 @@
-"""Findings about a service's tasks: missing replicas, failing jobs and credentials."""
+"""Findings about a service's tasks: missing replicas, crashes and failing jobs."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.crashes import (
     check_crashes,
-    describe_error,
     list_tasks_with_crashes,
 )
 from manager.monitoring.overview.core.jobs import (
@@ -21,9 +18,14 @@ from manager.monitoring.overview.core.jobs import (
 )
 from manager.monitoring.overview.core.recent_changes import WINDOW_NS
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
+from manager.monitoring.overview.core.slot_causes import (
+    DELAYED_START_NS,
+    SLOW_START_MESSAGE,
+    UnfilledSlotCause,
+    explain_unfilled_slot,
+    suggest_command,
+)
 from manager.orchestrator.claims.core.placement import (
-    WAITS_FOR_DATA,
-    describe_serving,
     find_serving_task,
 )
 from manager.orchestrator.core.completion import has_completed
@@ -34,11 +36,9 @@ from manager.orchestrator.core.crash_loops import (
 )
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.orchestrator.core.updater import is_updating
-from manager.orchestrator.drain.core.lifecycle import is_healthy
-from manager.reporting.finding import FindingSubject, format_span, is_recent, suggest_ps_command
+from manager.reporting.finding import format_span, is_recent
 from manager.stacks.core.exited_servers import (
     has_run_as_server,
     is_exited_server,
@@ -48,41 +48,15 @@ from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_disconnected, is_up
-from manager.state.queries.task_state import is_refused_by_scheduler
+from manager.state.queries.node_status import is_up
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
 from skep.api.labels.table.services import MAY_EXIT, SCHEDULE
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.tasks import CREDENTIALS_EXPIRED, PULL_STALLED_PREFIX, UNHEALTHY, TaskState
-from skep.process.times import MINUTE_NS, SECOND_NS
+from skep.api.types.tasks import TaskState
 
-SLOW_START_NS: Final = 5 * MINUTE_NS
-"""A task that has not started after this time is reported as an error, even if it never failed."""
-_SLOW_START_MESSAGE: Final = "not started after five minutes"
-_DELAYED_START_NS: Final = 12 * SECOND_NS
-"""Warn about a task that no node has accepted after this time. An image pull may take longer."""
-_START_REASONS: Final = ("starting", "start-delayed", "slow-start")
 _LEVELS: Final = tuple(Level)
-# Task errors are plain text, so image errors are recognized by keyword.
-_IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
-_FAILED_STATES: Final = (TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE)
-
-
-class _UnfilledSlotCause(Struct, frozen=True):
-    """Why a slot has no running task; `log_task_id` is the task whose log may have details."""
-
-    reason: str
-    message: str
-    level: Level = Level.ERROR
-    log_task_id: str = ""
-
-
-_DEPENDENCY_EXITED: Final = _UnfilledSlotCause(
-    "exited",
-    "it has exited with 0, although other services need it; `restart: always` would restart it",
-)
 
 
 def check_tasks(
@@ -92,7 +66,7 @@ def check_tasks(
 
     slot_counts:  counts from the task index, if available, used to skip *steady* (healthy) slots.
     """
-    view, service = reporter.view, reporter.service
+    service = reporter.service
     is_steady = slot_counts is not None and slot_counts.steady_count >= get_replicas(service.spec)
     are_slots_filled = is_steady or summaries.get("is_complete", service)
     findings = [] if are_slots_filled else [*_check_slots(reporter, summaries, slot_counts)]
@@ -175,20 +149,20 @@ def _check_slots(
             summaries.put("is_complete", service, value=True)
         return
     running += sum(find_serving_task(view, tasks) is not None for tasks in unfilled)
-    causes = [_explain_unfilled_slot(view, service, tasks, now_ns) for tasks in unfilled]
-    starting = _UnfilledSlotCause("starting", "starting", Level.PROGRESS)
+    causes = [explain_unfilled_slot(view, service, tasks, now_ns) for tasks in unfilled]
+    starting = UnfilledSlotCause("starting", "starting", Level.PROGRESS)
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
     wait_reason = find_wait(view, service).reason
     if cause.level is Level.PROGRESS:
         if wait_reason:
-            cause = _UnfilledSlotCause("dependency", f"waits for {wait_reason}", Level.PROGRESS)
+            cause = UnfilledSlotCause("dependency", f"waits for {wait_reason}", Level.PROGRESS)
         elif service.job is None and not running and _is_long_outage(unfilled, now_ns):
             cause = replace(cause, reason="start-delayed", level=Level.WARNING)
         elif service.job is not None or is_updating(service):
             return
     elif cause.reason == "slow-start" and wait_reason:
-        cause = replace(cause, message=f"{_SLOW_START_MESSAGE}: waits for {wait_reason}")
+        cause = replace(cause, message=f"{SLOW_START_MESSAGE}: waits for {wait_reason}")
     counts = f"{running} of {desired} tasks run: " if service.job is None else ""
     started_ns = min(map(_estimate_start_ns, unfilled), default=0)
     window_ns = WINDOW_NS
@@ -198,7 +172,7 @@ def _check_slots(
         cause.level,
         cause.reason,
         counts + cause.message,
-        _suggest_command(service, cause),
+        suggest_command(service, cause),
         task_id=cause.log_task_id,
         started_ns=0 if cause.level is Level.PROGRESS else started_ns,
         window_ns=window_ns,
@@ -221,45 +195,14 @@ def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
     """Return whether any slot that once ran a task now has a replacement that is slow to start."""
     return any(
         any(task.running_ns for task in tasks)
-        and now_ns - max(task.meta.created_ns for task in tasks) >= _DELAYED_START_NS
+        and now_ns - max(task.meta.created_ns for task in tasks) >= DELAYED_START_NS
         for tasks in slots
     )
-
-
-def _suggest_command(service: Service, cause: _UnfilledSlotCause) -> str:
-    if cause.log_task_id and cause.reason not in _START_REASONS:
-        return f"skep service logs --tail 20 {cause.log_task_id}"
-    if cause is _DEPENDENCY_EXITED:
-        return f"docker service update --force {service.spec.Name}"
-    return "skep claim ls" if cause.reason == "volume" else suggest_ps_command(service.spec)
 
 
 def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> list[Task]:
     ids = (id_ for slot in slots for id_ in view.tasks.list_ids(slot=slot_key(service.id, slot)))
     return list(map(view.tasks.require, sorted(ids)))
-
-
-def check_credentials(view: View, service: Service) -> list[Finding]:
-    """Report running tasks whose credentials cannot be renewed, or whose replacement is stuck."""
-    tasks = view.tasks.by(service=service.id)
-    healthy = {t.id: t for t in tasks if is_healthy(t) and t.desired_state <= TaskState.COMPLETE}
-    errors_by_task = {
-        task.ending_task_id: f"its replacement cannot start: {task.status.Err}"
-        for task in sorted(tasks, key=lambda task: task.meta.created_ns)
-        if task.status.Err and task.ending_task_id in healthy
-    }
-    errors_by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
-    errors = [*errors_by_task.values()]
-    if expired := [error for error in errors if CREDENTIALS_EXPIRED in error]:
-        level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
-    elif errors:
-        level = Level.WARNING
-        message = f"the credentials of {len(errors)} of its tasks are at risk: {errors[0]}"
-    else:
-        return []
-    name = service.spec.Name
-    command = suggest_ps_command(service.spec)
-    return [FindingSubject("service", name).report(level, "credentials", message, command)]
 
 
 def _is_stable_or_complete(view: View, task: Task, now_ns: int) -> bool:
@@ -274,76 +217,3 @@ def _is_stable_or_complete(view: View, task: Task, now_ns: int) -> bool:
 
 def _has_exited_as_expected(view: View, service: Service, task: Task) -> bool:
     return has_completed(task) and not is_exited_server(view, service, task)
-
-
-def _explain_unfilled_slot(
-    view: View, service: Service, tasks: list[Task], now_ns: int
-) -> _UnfilledSlotCause:
-    """Return why a slot is unfilled, and mention any task that still serves on a down node."""
-    cause = _find_cause(view, service, tasks, now_ns)
-    if (serving := find_serving_task(view, tasks)) is None:
-        return cause
-    name = view.nodes.require(serving.node_id).display_name
-    message = f"{name} is down, {describe_serving(serving)}"
-    if cause.reason in ("volume", "node-down"):
-        return _UnfilledSlotCause("node-down", message, Level.WARNING)
-    return replace(cause, message=f"{message}; its replacement: {cause.message}")
-
-
-def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _UnfilledSlotCause:
-    newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
-    if is_refused_by_scheduler(newest):
-        waits_for_volume = newest.status.Err.startswith(WAITS_FOR_DATA)
-        return _UnfilledSlotCause("volume" if waits_for_volume else "no-node", newest.status.Err)
-    if is_exited_server(view, service, newest):
-        return _DEPENDENCY_EXITED
-    if is_finished(newest, now_ns):
-        prefix = "not restarted" if service.job is None else "the job failed"
-        cause = _describe_failure(newest, prefix, "exited")
-        return cause if service.job is None else replace(cause, reason="job-failed")
-    last_ended = max(
-        (task for task in tasks if task.ended_ns), key=lambda task: task.ended_ns, default=None
-    )
-    is_looping = newest.consecutive_early_exits >= CRASH_LOOP_EXITS
-    is_restart = newest.attempt > 0 or last_ended is newest
-    if last_ended is not None and is_restart and last_ended.status.State in _FAILED_STATES:
-        prefix, reason = ("crash loop", "crash-loop") if is_looping else ("restarting", "exited")
-        return _describe_failure(last_ended, prefix, reason)
-    if last_ended is None and is_looping:
-        return _UnfilledSlotCause("crash-loop", "crash loop; the task history keeps no ended task")
-    return _describe_start(view, newest, now_ns)
-
-
-def _describe_start(view: View, newest: Task, now_ns: int) -> _UnfilledSlotCause:
-    if newest.node_id and not is_up(view.nodes.get(newest.node_id)):
-        return _UnfilledSlotCause("node-down", "a task's node is down")
-    if (node := view.nodes.get(newest.node_id)) is not None and is_disconnected(node):
-        return _UnfilledSlotCause(
-            "node-disconnected", "a task's node has lost its connection to the leader"
-        )
-    if PULL_STALLED_PREFIX in newest.status.Err:
-        return _UnfilledSlotCause("image", f"a task {newest.status.Err}")
-    state = newest.status.Err or f"a task is {newest.status.State.value}"
-    waited_ns = now_ns - max(newest.meta.created_ns, newest.start_ns)
-    # A task stays in this state until its health check passes, whose output then has the cause.
-    task_id = newest.id if newest.status.State is TaskState.STARTING else ""
-    if waited_ns >= SLOW_START_NS:
-        message = f"{_SLOW_START_MESSAGE}: {state}"
-        return _UnfilledSlotCause("slow-start", message, log_task_id=task_id)
-    is_due = TaskState.READY < newest.desired_state <= TaskState.COMPLETE
-    if is_due and waited_ns >= _DELAYED_START_NS and newest.status.State <= TaskState.ASSIGNED:
-        if node is not None and newest.status.State is TaskState.ASSIGNED:
-            state = f"{node.display_name} has not accepted a task: check its daemon"
-        return _UnfilledSlotCause("start-delayed", state, Level.WARNING)
-    return _UnfilledSlotCause("starting", state, Level.PROGRESS, task_id)
-
-
-def _describe_failure(task: Task, prefix: str, reason: str) -> _UnfilledSlotCause:
-    error = describe_error(task.status.Err, task.spec) or "the container exited with 0"
-    container = task.status.ContainerStatus
-    if UNHEALTHY in error:
-        return _UnfilledSlotCause("unhealthy", f"{prefix}: {error}", log_task_id=task.id)
-    if task.status.State is TaskState.REJECTED or container is None or not container.ContainerID:
-        reason = "image" if _IMAGE_ERROR.search(error) else "rejected"
-        return _UnfilledSlotCause(reason, f"a task cannot start: {error}")
-    return _UnfilledSlotCause(reason, f"{prefix}: {error}", log_task_id=task.id)

@@ -1,0 +1,34 @@
+"""Findings about running tasks whose leases or identity tokens cannot be renewed."""
+
+from __future__ import annotations
+
+from manager.orchestrator.drain.core.lifecycle import is_healthy
+from manager.reporting.finding import FindingSubject, suggest_ps_command
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.tasks import CREDENTIALS_EXPIRED, TaskState
+
+
+def check_credentials(view: View, service: Service) -> list[Finding]:
+    """Report running tasks whose credentials cannot be renewed, or whose replacement is stuck."""
+    tasks = view.tasks.by(service=service.id)
+    healthy = {t.id: t for t in tasks if is_healthy(t) and t.desired_state <= TaskState.COMPLETE}
+    errors_by_task = {
+        task.ending_task_id: f"its replacement cannot start: {task.status.Err}"
+        for task in sorted(tasks, key=lambda task: task.meta.created_ns)
+        if task.status.Err and task.ending_task_id in healthy
+    }
+    errors_by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
+    errors = [*errors_by_task.values()]
+    if expired := [error for error in errors if CREDENTIALS_EXPIRED in error]:
+        level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
+    elif errors:
+        level = Level.WARNING
+        message = f"the credentials of {len(errors)} of its tasks are at risk: {errors[0]}"
+    else:
+        return []
+    name = service.spec.Name
+    command = suggest_ps_command(service.spec)
+    return [FindingSubject("service", name).report(level, "credentials", message, command)]
