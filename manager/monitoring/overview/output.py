@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -17,7 +18,8 @@ from manager.state.objects.task import Task
 from manager.tunnel.tunnels import OpenStream
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.types.overview import Finding, Overview
+from skep.api.errors import InvalidArgument
+from skep.api.types.overview import MAX_NAMED_FINDINGS, Finding, FindingLevel, Overview
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS, from_api_time
@@ -28,6 +30,33 @@ TIMEOUT_S: Final = 2.0
 
 _SEARCHED_LINES: Final = 500
 _SINCE_MARGIN_S: Final = 10
+
+
+def parse_named_findings(view: View, texts: Sequence[str]) -> Overview:
+    """Return an overview with only the findings that a client names, and without their messages.
+
+    A finding whose task is gone, or hidden from the user, is left out. Errors: InvalidArgument.
+    """
+    if len(texts) > MAX_NAMED_FINDINGS or any(text.count(",") != 2 for text in texts):
+        raise InvalidArgument(
+            f"invalid finding: name up to {MAX_NAMED_FINDINGS}, each as TaskID,Reason,Since"
+        )
+    problems = [
+        Finding(
+            Level=FindingLevel.ERROR,
+            Reason=reason,
+            Kind="service",
+            Name=task.service_name,
+            Message="",
+            Command="",
+            Since=since,
+            TaskID=task.id,
+            ServiceID=task.service_id,
+        )
+        for task_id, reason, since in (text.split(",") for text in texts)
+        if (task := view.tasks.get(task_id))
+    ]
+    return Overview(IsStale=False, Nodes=0, Services=0, Counts={}, Problems=problems, Changes=[])
 
 
 async def add_output(

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Depends, Request
 
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.inspect import inspect_cluster
-from manager.monitoring.overview.output import add_output
+from manager.monitoring.overview.output import add_output, parse_named_findings
 from manager.routing.dependencies import Manager, Query, get_cluster_env
 from manager.routing.local_call import IS_STALE_KEY
 from manager.tasks.index_cache import Indexes
@@ -20,7 +20,14 @@ from skep.api.types.overview import Overview
 
 Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 
-_QUERY = {"output": (bool, "Add the last lines of the tasks that explain the first problems.")}
+_QUERY = {
+    "output": (bool, "Add the last lines of the tasks that explain the first problems."),
+    "finding": (
+        str,
+        "With `output`, run no checks, and return only the lines of this finding of an earlier "
+        "response, given as `TaskID,Reason,Since`. Repeatable.",
+    ),
+}
 
 router = APIRouter()
 
@@ -34,9 +41,12 @@ async def get_overview(
     recorder: AuditRecorder | None = getattr(request.app.state, "audit", None)
     problems = [] if recorder is None else recorder.list_problems()
     wants_output = query.boolean("output")
-    overview = await inspect_cluster(
-        env, manager, is_stale=is_stale, audit_problems=problems, indexes=indexes
-    )
+    if wants_output and (named := query.texts("finding")):
+        overview = parse_named_findings(env.store.view(), named)
+    else:
+        overview = await inspect_cluster(
+            env, manager, is_stale=is_stale, audit_problems=problems, indexes=indexes
+        )
     if wants_output:
         open_stream = request.app.state.open_stream
         overview = await add_output(

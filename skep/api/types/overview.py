@@ -11,6 +11,8 @@ from skep.api.types.hazards import Hazard
 
 MANAGER_SILENT: Final = "manager-silent"
 """The `Reason` of a finding about a node whose own manager is running but unresponsive."""
+MAX_NAMED_FINDINGS: Final = 40
+"""The most findings that a request for their output may name."""
 
 
 class FindingLevel(StrEnum):

@@ -12,9 +12,11 @@ from http import HTTPStatus
 from threading import Thread
 from typing import Any, TypeVar
 
+from msgspec.structs import replace
+
 from skep.api.compatibility import FINDING_DETAILS
 from skep.api.errors import SkepError
-from skep.api.types.overview import MANAGER_SILENT, Finding, Overview
+from skep.api.types.overview import MANAGER_SILENT, MAX_NAMED_FINDINGS, Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
@@ -53,7 +55,7 @@ def _show_status(args: argparse.Namespace) -> int:
     overview = _fetch_overview(api)
     has_details = not args.quiet and _shows_details(api, overview)
     if has_details and not overview.IsStale and any(f.TaskID for f in overview.Problems):
-        overview = _fetch_with_output(api, overview)
+        overview = _add_output(api, overview)
     failing_levels = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
     names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing_levels)
     if not args.quiet and not args.format:
@@ -108,14 +110,18 @@ def _shows_details(api: ApiClient, overview: Overview) -> bool:
         return False
 
 
-def _fetch_with_output(api: ApiClient, overview: Overview) -> Overview:
-    """Fetch the overview again, with tasks' output. Unlike the first request, this is audited."""
+def _add_output(api: ApiClient, overview: Overview) -> Overview:
+    """Add the tasks' last lines. Unlike the request for the overview, this one is audited."""
+    named = [f"{f.TaskID},{f.Reason},{f.Since}" for f in overview.Problems if f.TaskID]
+    query = {"output": 1, "finding": named[:MAX_NAMED_FINDINGS]}
     try:
-        detailed = api.get("/cluster/overview", Overview, query={"output": 1})
+        detailed = api.get("/cluster/overview", Overview, query=query)
     except SkepError as error:
         print_error(f"skep status: cannot read the tasks' last lines: {error.message}")
         return overview
-    return overview if detailed.IsStale else detailed
+    outputs = {(f.TaskID, f.Reason): f.Output for f in detailed.Problems}
+    problems = [replace(f, Output=outputs.get((f.TaskID, f.Reason), [])) for f in overview.Problems]
+    return replace(overview, Problems=problems)
 
 
 def _fetch_local_problems(api: ApiClient) -> list[Finding]:

@@ -1,19 +1,24 @@
 """Findings get their tasks' last lines, masked, and only for users who may read logs."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
+from manager.access.core.view import ScopedView
 from manager.monitoring.overview import output
 from manager.stacks.core.failed_tasks import TaskOutput
 from manager.state.objects.secret import Secret
 from skep.api.access.rights import NO_PERMISSIONS, Permissions, Rights
 from skep.api.access.scopes import ScopeIndex
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
 from skep.api.types.access import AccessScope
 from skep.api.types.container_spec import ContainerSpec, SecretReference
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.tasks import TaskSpec
 from tests.fakes.clock import FakeClock
+from tests.support.api_harness import ApiHarness
 
 WITH_SECRET = TaskSpec(ContainerSpec=ContainerSpec(Secrets=[SecretReference(SecretID="s")]))
 
@@ -66,3 +71,29 @@ async def test_only_the_first_findings_get_output(shop, read_ids):
     await list_outputs(shop)
 
     assert len(read_ids) == output.MAX_FINDINGS
+
+
+async def test_named_findings_get_their_lines_without_any_check(shop):
+    await shop.add_service("web")  # no check would report this service
+    app = ApiHarness(shop.cluster).app
+    app.app.state.manager_env, app.app.state.open_stream = SimpleNamespace(clock=FakeClock()), None
+
+    overview = await app.get("/cluster/overview?output=1&finding=t1,exited,&finding=gone,exited,")
+
+    assert [(f["Name"], f["Reason"], len(f["Output"])) for f in overview["Problems"]] == [
+        ("web", "exited", 2)
+    ]
+
+
+async def test_named_task_of_another_scope_is_left_out(shop):
+    await shop.add_service("web")
+
+    overview = output.parse_named_findings(ScopedView(shop.view.state, {"blog"}), ["t1,exited,"])
+
+    assert overview.Problems == []
+
+
+@pytest.mark.parametrize("texts", [["t1"], ["t1,a,b,c"], ["t1,exited,"] * 41])
+async def test_malformed_findings_are_refused(shop, texts):
+    with pytest.raises(InvalidArgument, match="TaskID,Reason,Since"):
+        output.parse_named_findings(shop.view, texts)

@@ -1,6 +1,8 @@
 """`skep status` where no leader answers: the node's own view."""
 
+import json
 import threading
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
@@ -93,3 +95,22 @@ def test_details_are_escaped_and_need_the_level(level, responses, details, capsy
 
     lines = [line.strip() for line in capsys.readouterr().out.splitlines()]
     assert lines[3:-2] == ["error     service/web: down", *details, "$ x"]
+
+
+def test_second_request_names_its_findings_and_changes_only_their_output(scripted_daemon, capsys):
+    def respond(handler):
+        details = {"Message": "", "Output": ["fatal"]} if "output" in handler.path else {}
+        handler.send_response_only(200)
+        handler.end_headers()
+        handler.wfile.write(json.dumps(build_overview(**details)[1]).encode())
+
+    scripted_daemon.responses = {
+        "/cluster/overview": respond,
+        "/cluster/compatibility": {"Level": "0.4.0"},
+    }
+
+    assert main(["status", "-H", scripted_daemon.url]) == 1
+
+    lines = [line.strip() for line in capsys.readouterr().out.splitlines()]
+    assert lines[3:6] == ["error     service/web: down", "after a deploy", "| fatal"]
+    assert parse_qs(urlsplit(scripted_daemon.requests[-1]).query)["finding"] == ["t,exited,"]
