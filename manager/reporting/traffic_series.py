@@ -79,11 +79,6 @@ class CountSeries:
         self._steps: list[int] = []
         self._starts: list[int] = []
 
-    @property
-    def last_step(self) -> int | None:
-        """The step of the newest count; None if no step is kept."""
-        return self._steps[-1] if self._steps else None
-
     def add(self, packed: int, step: int, kept_steps: int) -> None:
         """Add a count to the current step, and forget all but the `kept_steps` before it."""
         steps = self._steps
@@ -100,10 +95,7 @@ class CountSeries:
         self.late_total += packed
         self._starts = [start + packed for start in self._starts]
 
-    def sum_steps(self, first_step: int, end_step: int) -> int:
-        """Return the packed sum of the steps from `first_step` until before `end_step`."""
-        return max(self._get_total_before(end_step) - self._get_total_before(first_step), 0)
-
-    def _get_total_before(self, step: int) -> int:
-        index = bisect_left(self._steps, step)
-        return self._starts[index] if index < len(self._starts) else self.total
+    def sum_since(self, first_step: int) -> int:
+        """Return the packed sum of the kept steps from `first_step` on."""
+        index = bisect_left(self._steps, first_step)
+        return self.total - self._starts[index] if index < len(self._starts) else 0

@@ -1,25 +1,25 @@
 """The leader's store of request counts: validates the gateways' reports, and serves queries.
 
-    by service    steps of 5 s     15 minutes   complete after one heartbeat
-    by revision   steps of 5 s     15 minutes   late by up to `task_period_s`
+    by service    steps of 15 s    2 minutes    complete after one heartbeat
+    by revision   steps of 15 s    2 minutes    late by up to `task_period_s`
     by task       steps of 15 s    2 minutes    late by up to `task_period_s`
     by service    steps of 5 min   a day        `history.py`; also from earlier leaders
 
-Requests count in the step in which their report arrives, so a step that has ended never changes.
-Each gateway reports once per heartbeat, so one step may hold none or two of its reports: compare
-shares of requests, or rates over a minute. Times are on the leader's monotonic clock.
+Requests count in the step in which their report arrives. Each gateway reports once per heartbeat,
+so steps hold different numbers of its reports: compare shares of requests, or rates over a minute.
+Times are on the leader's monotonic clock.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from math import ceil, inf
+from math import ceil
 from typing import Final
 
 from msgspec import Struct
 
-from manager.reporting.history import COARSE_STEP_S, History, sum_counters
-from manager.reporting.traffic_series import CountSeries, build_count, pack_count, unpack_count
+from manager.reporting.history import History
+from manager.reporting.traffic_series import CountSeries, pack_count, unpack_count
 from manager.reporting.traffic_steps import OpenSteps
 from manager.state.core.query import View
 from manager.state.objects.task import Task
@@ -27,26 +27,14 @@ from manager.state.queries.revisions import find_revision_number
 from skep.api.types.gateway import RequestCount
 from skep.api.types.traffic import MAX_REPORT_ROWS, MAX_REPORT_WINDOW_S, TrafficReport
 
-STEP_S: Final = 5
-RETENTION_S: Final = 900
-TASK_STEP_S: Final = 15
-TASK_RETENTION_S: Final = 120
+STEP_S: Final = 15
 MAX_TASK_ROWS_PER_S: Final = 2000
 """The maximum cluster-wide rate of counts by task. Each costs the leader a few microseconds."""
 
-_KEPT_STEPS = RETENTION_S // STEP_S
-_KEPT_TASK_STEPS = TASK_RETENTION_S // TASK_STEP_S
+_KEPT_STEPS = 8
 # A report is late if it reaches back further than this, and than three heartbeat periods.
 _LATE_FLOOR_S = 30.0
 _LATE_PERIODS = 3
-
-
-class TrafficStep(Struct, frozen=True, gc=False):
-    """The requests in one step. A leader was counting for `duration_s` of it."""
-
-    start_s: float
-    duration_s: float
-    count: RequestCount
 
 
 class _TaskCounts(Struct):
@@ -63,9 +51,7 @@ class TrafficStore:
     get_period_s:  returns the heartbeat period.
     epoch_s:       the wall clock minus the monotonic clock, to which the history's steps align.
 
-    A query from `since_s` to `until_s` covers the steps that start in this time, `until_s`
-    excluded. Consecutive queries therefore count each request once, if `until_s` is the start of
-    the current step (`get_step_start_s`) or earlier.
+    A query covers the steps that start at `since_s` or later.
     """
 
     def __init__(
@@ -75,7 +61,6 @@ class TrafficStore:
         history: History | None = None,
         epoch_s: float = 0.0,
     ) -> None:
-        self.started_s = started_s
         self.history = history or History()
         self.open_steps = OpenSteps(started_s, epoch_s)
         self._get_period_s = get_period_s
@@ -116,7 +101,7 @@ class TrafficStore:
         step = None if report.age_s + report.window_s > late_s else int(now_s // STEP_S)
         by_service = [row for row in by_service if self._add_to_service(view, *row, step)]
         self.open_steps.add(by_service, now_s - report.age_s, report.window_s)
-        tasks, task_step = view.tasks, int(now_s // TASK_STEP_S)
+        tasks = view.tasks
         for row, packed in by_task:
             task = tasks.get(row.task_id)
             if task is None or task.service_id != row.service_id:
@@ -128,62 +113,27 @@ class TrafficStore:
                 counts.series.add_to_total(packed)
                 counts.revision.add_to_total(packed)
             else:
-                counts.series.add(packed, task_step, _KEPT_TASK_STEPS)
+                counts.series.add(packed, step, _KEPT_STEPS)
                 counts.revision.add(packed, step, _KEPT_STEPS)
         if by_task:
             self._set_task_rows(node_id, len(by_task))
 
-    def sum_service(self, service_id: str, since_s: float, until_s: float = inf) -> RequestCount:
+    def sum_service(self, service_id: str, since_s: float) -> RequestCount:
         """Return a service's requests, including those that the gateways answered themselves."""
-        return _sum_between(self._services.get(service_id), STEP_S, since_s, until_s)
+        return _sum_since(self._services.get(service_id), since_s)
 
-    def list_steps(self, service_id: str, since_s: float, until_s: float) -> list[TrafficStep]:
-        """Return a service's requests in each step of this term, oldest first, also if none."""
-        series = self._services.get(service_id) or CountSeries()
-        since_s = max(since_s, until_s - RETENTION_S, get_step_start_s(self.started_s))
-        return [
-            TrafficStep(step * STEP_S, STEP_S, unpack_count(series.sum_steps(step, step + 1)))
-            for step in range(ceil(since_s / STEP_S), ceil(until_s / STEP_S))
-        ]
-
-    def list_day(self, service_id: str, now_s: float, now_ns: int) -> list[TrafficStep]:
-        """Return a service's requests in each coarse step of the last day, oldest first.
-
-        `now_ns` is `now_s` on the wall clock. Steps without a leader are left out, and the newest
-        step ended up to six minutes ago. A call takes a millisecond or two: keep its result.
-        """
-        epoch_s = now_ns / 1e9 - now_s
-        return [
-            TrafficStep(
-                step.start_s - epoch_s,
-                step.covered_s,
-                build_count(sum_counters([step], service_id)),
-            )
-            for step in self.history.list_steps(COARSE_STEP_S)
-        ]
-
-    def sum_revisions(
-        self, service_id: str, since_s: float, until_s: float = inf
-    ) -> dict[int, RequestCount]:
+    def sum_revisions(self, service_id: str, since_s: float) -> dict[int, RequestCount]:
         """Return the requests that reached a service's tasks, by revision; 0 if it is unknown."""
         counts = {
-            number: _sum_between(series, STEP_S, since_s, until_s)
+            number: _sum_since(series, since_s)
             for number, series in sorted(self._revisions.get(service_id, {}).items())
         }
         return {number: count for number, count in counts.items() if count != RequestCount()}
 
-    def sum_task(self, task_id: str, since_s: float, until_s: float = inf) -> RequestCount:
+    def sum_task(self, task_id: str, since_s: float) -> RequestCount:
         """Return a task's requests."""
         counts = self._tasks.get(task_id)
-        return _sum_between(counts.series if counts else None, TASK_STEP_S, since_s, until_s)
-
-    def list_active_services(self, since_s: float) -> list[str]:
-        """Return the services with requests in the step that contains `since_s`, or a later one."""
-        return [
-            service_id
-            for service_id, series in self._services.items()
-            if (step := series.last_step) is not None and (step + 1) * STEP_S > since_s
-        ]
+        return _sum_since(counts.series if counts else None, since_s)
 
     def list_timely_totals(self) -> list[tuple[str, int]]:
         """Return each service's packed requests since the term began, without late reports."""
@@ -255,18 +205,8 @@ class TrafficStore:
         self._task_rows[node_id] = rows
 
 
-def get_step_start_s(time_s: float) -> float:
-    """Return the start of the step that contains a time. All earlier steps have ended by then."""
-    return time_s // STEP_S * STEP_S
-
-
-def _sum_between(
-    series: CountSeries | None, step_s: int, since_s: float, until_s: float
-) -> RequestCount:
-    if series is None or (last_step := series.last_step) is None:
-        return RequestCount()
-    first_step = ceil(max(since_s / step_s, last_step - _KEPT_STEPS))
-    return unpack_count(series.sum_steps(first_step, ceil(min(until_s / step_s, last_step + 1))))
+def _sum_since(series: CountSeries | None, since_s: float) -> RequestCount:
+    return unpack_count(0 if series is None else series.sum_since(ceil(since_s / STEP_S)))
 
 
 def _check_limits(report: TrafficReport) -> None:

@@ -19,7 +19,7 @@ from manager.monitoring.anomalies.core.judge import ErrorJudge, LatencyJudge, Pa
 from manager.monitoring.anomalies.core.messages import describe_errors, describe_latency
 from manager.reporting.history import COARSE_STEP_S, FINE_STEP_S, sum_counters
 from manager.reporting.traffic_series import build_count, unpack_count
-from manager.reporting.traffic_store import TASK_STEP_S, TrafficStore
+from manager.reporting.traffic_store import STEP_S, TrafficStore
 from manager.reporting.traffic_verdicts import (
     ERROR_RATE,
     SLOW_RESPONSES,
@@ -166,7 +166,7 @@ class AnomalyLoop:
         self, service_id: str, judge: ErrorJudge | LatencyJudge, suspicion: _Suspicion, now_s: float
     ) -> None:
         burst, rows = suspicion.burst, []
-        since_s = max(burst.start_s, now_s - _ATTRIBUTION_WINDOW_S) // TASK_STEP_S * TASK_STEP_S
+        since_s = max(burst.start_s, now_s - _ATTRIBUTION_WINDOW_S) // STEP_S * STEP_S
         async for task_ids in iter_batches(self._store.view().tasks.list_ids(service=service_id)):
             for task in filter(None, map(self._store.view().tasks.get, task_ids)):
                 count = self._traffic.sum_task(task.id, since_s)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.stats.core.render import StatsView
 from manager.reporting.stats_store import ReportProblem
-from manager.reporting.traffic_store import TASK_STEP_S
+from manager.reporting.traffic_store import STEP_S
 from manager.rollouts.analysis.core.histogram import quantile_ms
 from manager.state.core.query import View
 from skep.api.labels.http import http_settings
@@ -30,7 +30,7 @@ class RecentTraffic:
     def __init__(self, view: StatsView) -> None:
         self._cluster = view.cluster
         self._traffic = view.stats.traffic
-        self._since_s = (view.now_s - _WINDOW_S) // TASK_STEP_S * TASK_STEP_S
+        self._since_s = (view.now_s - _WINDOW_S) // STEP_S * STEP_S
         # The first reports to a new leader reach back a heartbeat period or more.
         term_s = max(view.now_s - view.stats.started_s, view.stats.report_delay_s)
         self._window_s = min(view.now_s - self._since_s, term_s)

@@ -27,4 +27,4 @@ def test_old_steps_are_forgotten_but_stay_in_the_total():
     for step in range(10):
         series.add(1, step, kept_steps=2)
 
-    assert (series.sum_steps(0, 10), series.sum_steps(8, 9), series.total) == (3, 1, 10)
+    assert (series.sum_since(0), series.sum_since(8), series.total) == (3, 2, 10)

@@ -5,7 +5,7 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from manager.reporting.traffic_store import MAX_TASK_ROWS_PER_S
+from manager.reporting.traffic_store import MAX_TASK_ROWS_PER_S, STEP_S
 from skep.api.types.gateway import RequestCount
 from skep.api.types.traffic import MAX_REPORT_ROWS, TaskTraffic, TrafficReport
 from tests.unit.manager.monitoring.stats.harness import requests
@@ -17,19 +17,16 @@ def record(harness, node_id="w1", **fields):
 
 
 async def test_requests_of_all_gateways_are_summed(harness):
-    traffic, start_s = harness.stats.traffic, harness.clock.now_s()
+    traffic, start_s = harness.stats.traffic, harness.clock.now_s() // STEP_S * STEP_S
     harness.report_requests("w1", task1=requests(8, 2), task2=requests(1))
-    harness.clock.advance(10)
+    harness.clock.advance(STEP_S)
     harness.report_requests("w2", task1=requests(4))
 
-    steps = traffic.list_steps(harness.web_id, start_s - 60, start_s + 15)
-
-    assert [step.count for step in steps] == [requests(9, 2), RequestCount(), requests(4)]
-    assert traffic.sum_service(harness.web_id, start_s + 5) == requests(4)
-    assert traffic.sum_revisions(harness.web_id, start_s, start_s + 5) == {1: requests(9, 2)}
-    assert traffic.sum_task("task1", start_s - 15) == requests(12, 2)
-    assert traffic.list_active_services(start_s + 14) == [harness.web_id]
-    assert traffic.list_active_services(start_s + 15) == []
+    assert traffic.sum_service(harness.web_id, start_s) == requests(13, 2)
+    assert traffic.sum_service(harness.web_id, start_s + STEP_S) == requests(4)
+    assert traffic.sum_service(harness.web_id, start_s + 2 * STEP_S) == RequestCount()
+    assert traffic.sum_revisions(harness.web_id, start_s) == {1: requests(13, 2)}
+    assert traffic.sum_task("task1", start_s) == requests(12, 2)
 
 
 async def test_tasks_count_for_their_revision_also_after_scaling(harness):
@@ -66,7 +63,7 @@ async def test_task_counts_only_for_its_own_service(harness):
     record(harness, services={"unknown": requests(1)}, tasks=tuple(rows))
 
     traffic = harness.stats.traffic
-    assert (traffic.list_task_ids(), traffic.list_active_services(0)) == ([], [])
+    assert (traffic.list_task_ids(), traffic.list_timely_totals()) == ([], [])
     assert traffic.get_revision_totals(harness.web_id) == {}
 
 
@@ -122,5 +119,5 @@ async def test_removed_objects_are_forgotten(harness):
 
     await harness.loop.prune()
 
-    assert (traffic.list_task_ids(), traffic.list_active_services(0)) == (["task1"], [])
+    assert (traffic.list_task_ids(), traffic.list_timely_totals()) == (["task1"], [])
     assert (traffic.task_period_s, traffic.get_revision_totals(harness.web_id)) == (0, {})

@@ -6,7 +6,9 @@ from manager.monitoring.history.close_steps import StepCloser
 from manager.monitoring.history.core.fold import fold_steps, list_due_folds
 from manager.monitoring.stats.core.graphs import Graphs
 from manager.monitoring.stats.core.render import StatsView
+from manager.reporting.history import COARSE_STEP_S, sum_counters
 from manager.reporting.stats_store import StatsStore
+from manager.reporting.traffic_series import build_count
 from tests.unit.manager.monitoring.stats.harness import requests, sample
 
 
@@ -47,10 +49,8 @@ async def test_day_has_coarse_steps_of_all_leaders(harness):
     assert (history["StepSeconds"], len(history["NanoCPUs"])) == (300, 289)
     assert [value / 1e9 for value in history["NanoCPUs"] if value] == [1, 1, 2]
     assert page["CollectedSince"] == "2023-11-14T22:13:20Z"
-    day = harness.stats.traffic.list_day(
-        harness.web_id, harness.clock.now_s(), harness.clock.now_ns()
-    )
-    assert [(step.duration_s, step.count) for step in day] == [
+    day = harness.stats.history.list_steps(COARSE_STEP_S)
+    assert [(s.covered_s, build_count(sum_counters([s], harness.web_id))) for s in day] == [
         (100, requests(1600, 400)),
         (300, requests(4800, 1200)),
     ]
