@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from manager.gateway_logs.selection import ServiceSelection
 from manager.state.interface import Store
-from manager.state.queries.local_images import shares_images
+from manager.state.queries.node_release import has_engine_0_4
 from manager.tunnel.broadcast import call_node
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -96,7 +96,7 @@ class NodeLog:
         if (node := self._query.store.view().nodes.get(self.node_id)) is None:
             raise Unavailable("it has left the cluster")
         self._name = node.display_name
-        if not shares_images(node):
+        if not has_engine_0_4(node):
             raise Unavailable("it runs a release before 0.4.0, which has no access log")
         seconds, nanoseconds = divmod(self._since_ns, SECOND_NS)
         parameters = [*self._query.filters, *position.items()]

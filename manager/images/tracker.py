@@ -16,7 +16,8 @@ from manager.images.core.recall import choose_image
 from manager.images.core.sources import REGISTRY, DownloadGraph, PullKey
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
-from manager.state.queries.local_images import explain_absence, is_reachable, shares_images
+from manager.state.queries.local_images import explain_absence, is_reachable
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name, is_live
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.replicated_store import ReplicatedStore
@@ -61,7 +62,7 @@ class ImageTracker:
         self._downloads = DownloadGraph()
         self._reports_due_s = clock.now_s() + _FIRST_REPORTS_TIMEOUT_S
         self._awaited_ids = {
-            node.id for node in store.view().nodes.scan() if is_live(node) and shares_images(node)
+            node.id for node in store.view().nodes.scan() if is_live(node) and has_engine_0_4(node)
         }
 
     def report(self, node_id: str, report: ImageReport) -> None:

@@ -14,7 +14,7 @@ from types import MappingProxyType
 import structlog
 from msgspec.structs import replace
 
-from manager.logs.core.kept import describe_missing_nodes, keeps_logs, list_log_nodes
+from manager.logs.core.kept import describe_missing_nodes, list_log_nodes
 from manager.logs.core.lines import WARNING_PREFIX
 from manager.logs.core.merge import Source
 from manager.logs.core.selection import LogSelector
@@ -27,6 +27,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import TASKS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.task import Task
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import NotFound
@@ -202,7 +203,7 @@ class LogBroker:
             return [], []
         node_ids, unavailable, outdated = [], [], []
         for node in list_log_nodes(view, selector.kept_node_ids):
-            if not keeps_logs(node):
+            if not has_engine_0_4(node):
                 outdated.append(node)
             elif self._nodes.is_listening(node.id):
                 node_ids.append(node.id)

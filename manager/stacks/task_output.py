@@ -11,12 +11,12 @@ from typing import Final
 import msgspec
 
 from manager.dispatcher.core.member_names import get_container_id
-from manager.logs.core.kept import keeps_logs
 from manager.logs.kept import read_last_lines
 from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
 from manager.stacks.core.masking import MAX_LINES
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import is_up
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -95,7 +95,7 @@ async def _read_output(
 
 async def _read_kept_output(open_stream: OpenStream, view: View, task: Task) -> TaskOutput:
     node = view.nodes.get(task.node_id)
-    if node is None or not keeps_logs(node):
+    if node is None or not has_engine_0_4(node):
         return TaskOutput(problem="its log is missing: its container was removed")
     try:
         return TaskOutput(await read_last_lines(open_stream, node, task.id, MAX_LINES))

@@ -12,7 +12,7 @@ import msgspec
 
 from manager.state.core.query import View
 from manager.state.objects.node import Node
-from manager.state.queries.local_images import shares_images
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import is_unreachable
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -97,7 +97,7 @@ async def _call(open_stream: OpenStream, node: Node, head: RequestHead) -> bytes
         raise Unavailable("it is down")
     if is_unreachable(node):
         raise Unavailable("it does not answer")
-    if not shares_images(node):
+    if not has_engine_0_4(node):
         raise Unavailable("it runs a release before 0.4.0: upgrade it, or use docker on that node")
     with closing(await open_stream(node.id, head)) as stream:
         status = (await stream.read_response()).status

@@ -14,10 +14,10 @@ from manager.orchestrator.claims.core.node_choice import (
 )
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.objects.node import Node, node_volume_id
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import assume_registered, is_up
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.targets import is_live_task
-from manager.state.queries.volume_operations import supports_steps
 from skep.api.errors import Conflict
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
@@ -85,7 +85,7 @@ def _explain_unusable(state: State, demand: Demand, node: Node) -> str:
         return f"{name} {'is not ready' if is_up(node) else 'is down'}"
     if not has_engine(node.description):
         return f"{name} has no engine"
-    if not supports_steps(node):
+    if not has_engine_0_4(node):
         return f"{name} runs a release before 0.4.0"
     needs_tasks = demand.slots or demand.loaders or node.id != demand.source_id
     if needs_tasks and node.spec.Availability != NodeAvailability.ACTIVE:

@@ -11,8 +11,8 @@ from typing import Final, TypeVar
 import msgspec
 
 from manager.state.objects.node import Node
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import is_unreachable, is_up
-from manager.state.queries.volume_operations import supports_steps
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
@@ -39,7 +39,7 @@ class StepFailed(Conflict):
 
 def check_node_release(node: Node) -> None:
     """Refuse a node that cannot take steps. Errors: StepFailed."""
-    if not supports_steps(node):
+    if not has_engine_0_4(node):
         raise StepFailed(f"{node.display_name} runs a release before 0.4.0: upgrade it")
 
 

@@ -7,7 +7,6 @@ extra port, since it would send that name to the main port.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.listeners import read_listener_settings
@@ -15,6 +14,7 @@ from manager.gateway.core.warnings import format_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import is_up
 from skep.api.labels.http import http_settings
 from skep.api.labels.http_options import list_guards
@@ -25,9 +25,6 @@ from skep.api.labels.table.listeners import LISTENERS
 from skep.api.types.gateway import ListenerSettings
 from skep.api.types.nodes import has_engine
 from skep.api.types.services import ServiceSpec
-from skep.api.wire_version import supported_version
-
-_FIRST_VERSION: Final = 3
 
 
 def admit_for_older_nodes(
@@ -92,7 +89,7 @@ def _format_older_nodes(state: View | Transaction) -> str:
             if is_up(node)
             and node.description.Engine.EngineVersion
             and has_engine(node.description)
-            and supported_version(node.description) < _FIRST_VERSION
+            and not has_engine_0_4(node)
         ]
     )
 

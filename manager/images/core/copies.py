@@ -22,8 +22,8 @@ from manager.state.queries.local_images import (
     counts_as_copy,
     explain_absence,
     is_reachable,
-    shares_images,
 )
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import find_scope
 from skep.api.types.nodes import NodeState, has_engine
@@ -176,7 +176,7 @@ class _Planner:
         return is_in_scope and bool(node.description.Hostname) and has_engine(node.description)
 
     def _may_keep(self, node: Node) -> bool:
-        return counts_as_copy(node) and shares_images(node) and self._is_usable(node)
+        return counts_as_copy(node) and has_engine_0_4(node) and self._is_usable(node)
 
     def _rank_holder(self, node_id: str) -> tuple[object, ...]:
         image = self._image

@@ -11,7 +11,6 @@ from manager.reporting.finding import join_names
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
-from manager.state.queries.local_images import shares_images
 from manager.state.queries.stacks import list_services
 from skep.api.access.operation import Action, Resource
 from skep.api.access.rights import Rights
@@ -50,11 +49,6 @@ def list_log_nodes(view: View, node_ids: Collection[str] = ()) -> list[Node]:
     """Return the nodes with these ids, by default all, unless they have never run a task."""
     nodes = filter(None, map(view.nodes.get, node_ids)) if node_ids else view.nodes
     return [node for node in nodes if node.description.Hostname and has_engine(node.description)]
-
-
-def keeps_logs(node: Node) -> bool:
-    """Return whether a node's release keeps logs. The same release began to share images."""
-    return shares_images(node)
 
 
 def describe_missing_nodes(unavailable: Sequence[Node], outdated: Sequence[Node]) -> list[str]:

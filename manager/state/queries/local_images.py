@@ -12,22 +12,14 @@ from manager.state.objects.image import LocalImage
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import is_live, is_unreachable
 from manager.state.queries.scopes import get_image_namespace
 from skep.api.references import parse_normalized
 from skep.api.types.nodes import NodeAvailability, has_engine
 from skep.api.types.tasks import TaskSpec
-from skep.api.wire_version import supported_version
 
 WANTED_COPIES: Final = 2
-
-_SHARING_SINCE_VERSION: Final = 3
-
-
-def shares_images(node: Node) -> bool:
-    """Return whether a node runs a release that exchanges images with its peers."""
-    description = node.description
-    return has_engine(description) and supported_version(description) >= _SHARING_SINCE_VERSION
 
 
 def list_older_node_ids(view: View) -> Sequence[str]:
@@ -39,7 +31,7 @@ def list_older_node_ids(view: View) -> Sequence[str]:
             for node in view.nodes.scan()
             if node.description.Hostname
             and has_engine(node.description)
-            and not shares_images(node)
+            and not has_engine_0_4(node)
         ]
     node_ids: list[str] = memo["without_image_sharing"]
     return node_ids

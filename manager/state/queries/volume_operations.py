@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
 
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
-from manager.state.objects.node import Node
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.errors import Conflict
-from skep.api.types.nodes import has_engine
-from skep.api.wire_version import supported_version
-
-_STEPS_SINCE_VERSION: Final = 3
 
 
 class VolumeBusy(Conflict):
@@ -25,12 +19,6 @@ class VolumeBusy(Conflict):
             f"the {operation.title} is in progress: wait for it, or use "
             f"`skep volume cancel {operation.id[:12]}`"
         )
-
-
-def supports_steps(node: Node) -> bool:
-    """Return whether a node runs a release that takes the steps of volume operations."""
-    description = node.description
-    return has_engine(description) and supported_version(description) >= _STEPS_SINCE_VERSION
 
 
 def list_claim_operations(state: View | Transaction, claim: Claim) -> list[VolumeOperation]:

@@ -18,10 +18,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task, is_target
-from manager.state.queries.volume_operations import supports_steps
 from skep.api.errors import Conflict
 from skep.api.labels.table.services import MOVE_FLUSH
 from skep.api.types.node_volumes import VolumeStorage
@@ -125,7 +125,7 @@ def _check_source(state: State, location: DataLocation, group: DataGroup) -> Non
             f"{hostname} {'is down' if node else 'has left the swarm'}: bring it back, or restore "
             f"its backups with `skep node recover {hostname}`",
         )
-    if not supports_steps(node):
+    if not has_engine_0_4(node):
         raise MoveRefused(name, f"{node.display_name} runs a release before 0.4.0: upgrade it")
     mounted = {name, *(mount.source for slot in group.slots for mount in slot.mounts)}
     for source in group.sources:

@@ -6,9 +6,9 @@ from manager.data.repositories.core.access import Repository
 from manager.orchestrator.claims.core.consumers import State
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.objects.node import Node
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.scopes import find_stack_scope
-from manager.state.queries.volume_operations import supports_steps
 from skep.api.errors import Unavailable
 from skep.api.types.nodes import NodeRole, NodeState
 
@@ -25,7 +25,7 @@ def choose_repository_node(state: State, repository: Repository) -> Node:
         node
         for node in state.nodes
         if node.status.State == NodeState.READY
-        and supports_steps(node)
+        and has_engine_0_4(node)
         and (scope is None or node.id == known_id or may_run_on(scope, node))
     ]
     if not nodes:

@@ -13,8 +13,8 @@ from manager.state.queries.local_images import (
     WANTED_COPIES,
     counts_as_copy,
     is_reachable,
-    shares_images,
 )
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import find_scope
 from skep.api.types.drain_plans import DrainCopy
@@ -54,7 +54,7 @@ def predict_copies(view: View, node_ids: Collection[str]) -> tuple[list[DrainCop
     staying = [
         node
         for node in (view.nodes.scan() if images else ())
-        if node.id not in node_ids and counts_as_copy(node) and shares_images(node)
+        if node.id not in node_ids and counts_as_copy(node) and has_engine_0_4(node)
     ]
     copies, hazards = [], []
     for image in sorted(images.values(), key=lambda image: (image.repository, image.digest)):
