@@ -14,6 +14,8 @@ from skep.process.times import DAY_NS, SECOND_NS
 
 _RECENT_WINDOW_NS: Final = DAY_NS
 _MAX_NAMES: Final = 3
+_MAX_ESCAPED_NAMES: Final = 5
+_MAX_NAME_LENGTH: Final = 200
 
 
 FindingCheck: TypeAlias = Callable[[], Iterable[Finding]]
@@ -47,6 +49,11 @@ def join_names(names: Sequence[str], limit: int = _MAX_NAMES) -> str:
     omitted_count = len(names) - limit
     suffix = f" and {omitted_count} more" if omitted_count > 0 else ""
     return ", ".join(sorted(names)[:limit]) + suffix
+
+
+def join_escaped_names(names: Iterable[str]) -> str:
+    """Join names for a message that is not sanitized later, such as a warning of the API."""
+    return join_names([repr(name[:_MAX_NAME_LENGTH])[1:-1] for name in names], _MAX_ESCAPED_NAMES)
 
 
 def suggest_ps_command(spec: ServiceSpec) -> str:

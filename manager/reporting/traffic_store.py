@@ -61,6 +61,7 @@ class TrafficStore:
         history: History | None = None,
         epoch_s: float = 0.0,
     ) -> None:
+        self.epoch_s = epoch_s
         self.history = history or History()
         self.open_steps = OpenSteps(started_s, epoch_s)
         self._get_period_s = get_period_s

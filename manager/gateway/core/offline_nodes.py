@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from manager.gateway.core.warnings import format_names
+from manager.reporting.finding import join_escaped_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
@@ -65,7 +65,7 @@ def _list_offline_nodes(state: View | Transaction) -> list[Node]:
 
 
 def _describe(nodes: list[Node], rules: str) -> list[str]:
-    names = format_names([node.display_name for node in nodes])
+    names = join_escaped_names([node.display_name for node in nodes])
     message = (
         f"{names} {'has' if len(nodes) == 1 else 'have'} no session with the leader, and may still "
         f"serve with {rules}: reconnect the daemon, or shut the machine down and remove the node"

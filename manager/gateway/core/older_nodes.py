@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.listeners import read_listener_settings
-from manager.gateway.core.warnings import format_names
+from manager.reporting.finding import join_escaped_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -82,7 +82,7 @@ def _has_host_on_extra_port(spec: ServiceSpec) -> bool:
 
 
 def _format_older_nodes(state: View | Transaction) -> str:
-    return format_names(
+    return join_escaped_names(
         [
             node.display_name
             for node in state.unfiltered.nodes

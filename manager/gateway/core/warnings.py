@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from typing import Final
 
@@ -15,6 +15,7 @@ from manager.allocator.core.vips import (
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.replicated import get_replicas
+from manager.reporting.finding import join_escaped_names
 from manager.rollouts.core.policy import parse_rollout_policy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
@@ -33,7 +34,6 @@ from skep.api.types.gateway import GatewayReport
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import ServiceSpec
 
-_MAX_NAMES: Final = 5
 _RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
 
 
@@ -54,7 +54,7 @@ def iter_canary_weight_warnings(
     if traefik is not None and traefik.uses_http_provider:
         yield from _iter_provider_warnings(spec, traefik)
     if http_settings(spec.Labels) is not None and (
-        names := format_names(_list_nodes_without_gateway(tx.nodes))
+        names := join_escaped_names(_list_nodes_without_gateway(tx.nodes))
     ):
         yield (
             f"the release of Skep on {names} has no gateway, so the share counts connections "
@@ -64,7 +64,7 @@ def iter_canary_weight_warnings(
     has_partial_weight = any(0 < step.share < FULL_SHARE for step in rollout.steps)
     if has_partial_weight:
         yield from _iter_client_warnings(spec, traefik)
-    if has_partial_weight and (names := format_names(_find_dnsrr_clients(tx, service))):
+    if has_partial_weight and (names := join_escaped_names(_find_dnsrr_clients(tx, service))):
         yield (
             f"tasks.{spec.Name} is used by {names}, whose requests will follow the number of "
             f"tasks, not the share: use the name {spec.Name} there, except for monitoring"
@@ -95,7 +95,7 @@ def iter_gateway_warnings(
     if not HTTP_TARGET_PORT.is_set(service.spec.Labels) or active_rollout(tx, service.id) is None:
         return
     nodes = (tx.nodes.get(node_id) for node_id, report in reports.items() if report.problem)
-    if names := format_names([node.display_name for node in nodes if node and is_up(node)]):
+    if names := join_escaped_names([node.display_name for node in nodes if node and is_up(node)]):
         yield (
             f"the gateway on {names} reports a problem, so the share may count connections "
             "there: run `skep doctor`"
@@ -168,7 +168,7 @@ def _iter_provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterat
     ]
     remedy = f"use {traefik.lbswarm_label}=true instead of {HTTP_PROVIDER}"
     if skipped:
-        names = format_names(skipped)
+        names = join_escaped_names(skipped)
         yield f"Traefik's HTTP provider does not get {names}: remove them, or {remedy}"
     if ROLLOUT_HEADER.name in spec.Labels or ROLLOUT_COOKIE.name in spec.Labels:
         for name, options in traefik.routers.items():
@@ -177,8 +177,8 @@ def _iter_provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterat
             )
             if missing and options.get("service", "").endswith(HTTP_PROVIDER):
                 yield (
-                    f"the router {format_names([name])} will not match the rollout's header or "
-                    f"cookie, because Skep cannot copy its {format_names(missing)}: {remedy}"
+                    f"the router {join_escaped_names([name])} will not match the rollout's header or "
+                    f"cookie, because Skep cannot copy its {join_escaped_names(missing)}: {remedy}"
                 )
                 return
 
@@ -219,9 +219,3 @@ def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
         ):
             clients.append(other.spec.Name)
     return clients
-
-
-def format_names(names: Collection[str]) -> str:
-    """Return a short list of names on one line."""
-    listed = ", ".join(repr(name[:200])[1:-1] for name in sorted(names)[:_MAX_NAMES])
-    return listed + (f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else "")

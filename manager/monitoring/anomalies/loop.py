@@ -127,8 +127,7 @@ class AnomalyLoop:
 
     def _read_past(self, service_id: str) -> Past:
         """Return a service's steps from before this term, at the finest resolution that is kept."""
-        history = self._traffic.history
-        epoch_s = self._clock.now_ns() / SECOND_NS - self._clock.now_s()
+        history, epoch_s = self._traffic.history, self._traffic.epoch_s
         fine = history.list_steps(FINE_STEP_S)
         fine_start_s = fine[0].start_s if fine else inf
         coarse = [step for step in history.list_steps(COARSE_STEP_S) if step.start_s < fine_start_s]

@@ -38,7 +38,8 @@ class Leader:
 
     def __init__(self, cluster):
         self.cluster, self.clock, self.verdicts = cluster, FakeClock(), TrafficVerdicts()
-        self.traffic, self.sequence = TrafficStore(self.clock.now_s()), 0
+        epoch_s = self.clock.now_ns() / SECOND_NS - self.clock.now_s()
+        self.traffic, self.sequence = TrafficStore(self.clock.now_s(), epoch_s=epoch_s), 0
         self.loop = AnomalyLoop(cluster.store, self.clock, self.traffic, self.verdicts)
 
     async def serve(self, duration_s, age_s=0, **counts):
