@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import random
-import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 
 from fastapi import FastAPI
@@ -30,31 +27,21 @@ from manager.monitoring.events.node_source import EventsEnv
 from manager.monitoring.history.files import HistoryFiles
 from manager.monitoring.history.loop import HistoryLoop
 from manager.monitoring.overview.inspect import scan_cluster
-from manager.monitoring.prometheus import PrometheusMetrics
 from manager.outbound.http_metrics_provider import HttpMetricsProvider
-from manager.overload.heartbeat_repeater import HeartbeatRepeater
-from manager.overload.monitor import LoadMonitor
-from manager.raft.node import RaftNode
 from manager.raft.storage.keys import Keys
-from manager.raft.transport.grpc_transport import GrpcRaftTransport
+from manager.raft_wiring import ManagerCore, create_core
 from manager.relay.partition import PartitionExplainer
-from manager.reporting.history import History
 from manager.routing.env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
 from manager.server.app import list_leader_middleware
-from manager.server.instrumented import InstrumentedProposer, InstrumentedStorage
-from manager.server.manager_client import ManagerClient
+from manager.server.instrumented import InstrumentedProposer
 from manager.server.membership_client import MembershipClient
-from manager.server.metrics import collect_gauges, read_disk_gauges
-from manager.server.raft_status import RaftStatusView
-from manager.server.tls_identity import TlsState
+from manager.server.metrics import read_disk_gauges
 from manager.server.unlock_key_client import announce_unlock_key
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
-from manager.state.core.entry import EntryLimits
-from manager.state.directory import HISTORY_DIRECTORY, OpenedRaftLog, StateDirectory
-from manager.state.replicated_store import ReplicatedStore
+from manager.state.directory import HISTORY_DIRECTORY, StateDirectory
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.tasks.index_cache import TaskIndexCache
 from manager.trust.image_verifier import RegistryImageVerifier
@@ -66,18 +53,12 @@ from manager.unlock.command import CommandCipher
 from manager.unlock.transit import TransitCipher
 from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.addresses import local_address
 from skep.api.audit.recorder import DIRECTORY_NAME
 from skep.api.types.overview import Finding
-from skep.pki.channels import Credentials
-from skep.process.bursts import BurstCoalescer
 from skep.process.clock import Clock, SystemClock
 from skep.process.malloc import limit_malloc_arenas
 from skep.registry import config_file
-from skep.transport.channel import Channel
 
-# The maximum delay before the control loops see a change during a burst of writes.
-_WATCH_DELAY_S = 0.02
 # With an older schema, the leader may be of a release that refuses to exchange the history.
 _HISTORY_SCHEMA = 4
 
@@ -146,106 +127,15 @@ async def _open_manager(
     bootstrapped = await bootstrap(state, options, init_config, issuer, clock)
     try:
         credentials = await state.credentials()
-        core = _create_core(state, options, bootstrapped, credentials, clock, auto_unlock)
+        core = create_core(state, options, bootstrapped, credentials, clock, auto_unlock)
         return _wire(core, state, bootstrapped, issuer, access, auto_unlock)
     except BaseException:
         await bootstrapped.log.storage.close()
         raise
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Core:
-    """The components that all others build on: the store, Raft, and the channels to peers."""
-
-    options: ManagerOptions
-    node_id: str
-    clock: Clock
-    store: ReplicatedStore
-    load: LoadMonitor
-    metrics: PrometheusMetrics
-    client: ManagerClient
-    tls: TlsState
-    open_channel: Callable[[str], Channel]
-    storage: InstrumentedStorage
-    consensus: RaftNode
-    status: RaftStatusView
-    history: History
-
-
-def _create_core(
-    state: StateDirectory,
-    options: ManagerOptions,
-    bootstrapped: BootstrapResult,
-    credentials: Credentials,
-    clock: Clock,
-    auto_unlock: AutoUnlock | None,
-) -> _Core:
-    def open_channel(address: str) -> Channel:
-        is_self = address == options.advertise
-        return tls.open_channel(local_address(options.listen) if is_self else address)
-
-    node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
-    store = ReplicatedStore(
-        time.time_ns,
-        EntryLimits(max_fill_s=0.01, max_change_s=0.02),
-        wakeups=BurstCoalescer(_WATCH_DELAY_S),
-    )
-    load = LoadMonitor(clock)
-    metrics = PrometheusMetrics(lambda: (*collect_gauges(consensus, store), *load.collect_gauges()))
-    client = ManagerClient(open_channel)
-    tls = TlsState(bootstrapped.identity, credentials, state, store, client.reset)
-    storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
-    consensus: RaftNode = _create_raft_node(raft_log, storage, store, options, open_channel, clock)
-    status = RaftStatusView(
-        node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else "", load.meter
-    )
-    return _Core(
-        options=options,
-        node_id=node_id,
-        clock=clock,
-        store=store,
-        load=load,
-        metrics=metrics,
-        client=client,
-        tls=tls,
-        open_channel=open_channel,
-        storage=storage,
-        consensus=consensus,
-        status=status,
-        history=History(),
-    )
-
-
-def _create_raft_node(
-    raft_log: OpenedRaftLog,
-    storage: InstrumentedStorage,
-    store: ReplicatedStore,
-    options: ManagerOptions,
-    open_channel: Callable[[str], Channel],
-    clock: Clock,
-) -> RaftNode:
-    create_transport = partial(
-        GrpcRaftTransport, raft_log.stored.raft_id, options.advertise, open_channel
-    )
-    consensus: RaftNode = RaftNode(
-        local_member=raft_log.local_member,
-        storage=storage,
-        stored=raft_log.stored,
-        transport=HeartbeatRepeater(
-            create_transport(),
-            partial(create_transport, has_append_stream=False),
-            lambda: consensus.leader_id,
-            lambda: consensus.heartbeat_interval_s,
-        ),
-        machine=store,
-        clock=clock,
-        random_below=random.SystemRandom().randrange,
-    )
-    return consensus
-
-
 def _wire(
-    core: _Core,
+    core: ManagerCore,
     state: StateDirectory,
     bootstrapped: BootstrapResult,
     issuer: Issuer,
@@ -317,7 +207,7 @@ def _wire(
     )
 
 
-def _create_history_loop(core: _Core, state: StateDirectory) -> HistoryLoop:
+def _create_history_loop(core: ManagerCore, state: StateDirectory) -> HistoryLoop:
     def get_leader() -> str:
         if core.consensus.is_leader or core.store.view().schema < _HISTORY_SCHEMA:
             return ""
@@ -328,7 +218,7 @@ def _create_history_loop(core: _Core, state: StateDirectory) -> HistoryLoop:
 
 
 def _create_leader_env(
-    core: _Core,
+    core: ManagerCore,
     issuer: Issuer,
     image_verifier: RegistryImageVerifier,
     tunnels: Tunnels,
@@ -355,7 +245,7 @@ def _create_leader_env(
 
 
 def _create_app_env(
-    core: _Core,
+    core: ManagerCore,
     leader: CurrentLeaderServices,
     issuer: Issuer,
     autolock: AutolockWatcher,
@@ -393,7 +283,7 @@ def _create_app_env(
     )
 
 
-def _create_manager_env(core: _Core) -> ManagerEnv:
+def _create_manager_env(core: ManagerCore) -> ManagerEnv:
     return ManagerEnv(
         leadership=core.consensus,
         members=core.status,
@@ -407,7 +297,7 @@ def _create_manager_env(core: _Core) -> ManagerEnv:
 
 
 def _create_app(
-    core: _Core, env: AppEnv, manager_env: ManagerEnv, tunnels: Tunnels, access: ManagerAccess
+    core: ManagerCore, env: AppEnv, manager_env: ManagerEnv, tunnels: Tunnels, access: ManagerAccess
 ) -> FastAPI:
     forwarders = [
         Middleware(TunnelForwarder, tunnels, core.store.view, access.control),
