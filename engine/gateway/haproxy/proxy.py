@@ -9,16 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import subprocess
 from collections.abc import Iterator, Mapping
-from functools import partial
 from pathlib import Path
 from typing import Final
 
 import structlog
 
-from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.access_log.collector import AccessLogCollector
 from engine.gateway.access_log.writer import AccessLogWriter
@@ -35,6 +32,7 @@ from engine.gateway.core.route import ProxyRoute, is_for_other_port
 from engine.gateway.haproxy import files, process
 from engine.gateway.haproxy.certificate_store import ProxyCertificates
 from engine.gateway.haproxy.dead_connections import DeadConnectionReaper
+from engine.gateway.haproxy.launcher import HaProxyLauncher, wait_for_exit
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.traffic_reader import TrafficReader
@@ -43,14 +41,11 @@ from engine.gateway.passwords.checker import serve_password_checks
 from skep.api.errors import Internal
 from skep.api.types.gateway import GatewayReport, HostCertificate
 from skep.api.types.traffic import TaskTraffic
-from skep.process import linux
 from skep.process.clock import Clock
 from skep.process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
 
 log = structlog.get_logger(__name__)
 
-_START_TIMEOUT_S: Final = 15
-_POLL_S: Final = 0.02
 _RETRY_S: Final = 1
 _MAX_PROBLEMS: Final = 10
 _PRUNE_INTERVAL_S: Final = 60
@@ -64,11 +59,10 @@ class HaProxy:
     ) -> None:
         self._directory = directory
         self._clock = clock
-        self._cgroup = cgroup
         self._api = RuntimeApi(directory)
+        self._launcher = HaProxyLauncher(directory, self._api, clock, cgroup)
         self._lock = asyncio.Lock()
         self._host = process.inspect_host()
-        self._binary = ""
         self._namespace = Path()
         self._watcher: asyncio.Task[None] | None = None
         self._prober = Prober(clock, self._apply_probe_result)
@@ -96,11 +90,8 @@ class HaProxy:
         await self.detach()
         async with self._lock:
             with _translate_errors("start"):
-                self._binary = await asyncio.to_thread(process.find_binary)
                 self._namespace = Path(namespace_path)
-                await finish_in_thread(files.prepare, self._directory)
-                if not process.is_in_namespace(self._directory, self._namespace):
-                    await self._kill()
+                await self._launcher.prepare(self._namespace)
                 self._reset()
                 self._pool = SlotPool(await finish_in_thread(files.read_slots, self._directory))
                 for slot in self._pool:
@@ -111,7 +102,7 @@ class HaProxy:
                     await self._synchronize()
                 except OSError:
                     if not is_adopted:
-                        await self._kill()
+                        await self._launcher.kill()
                     raise
             for slot in self._pool:
                 self._prober.probe(self._namespace, slot)
@@ -208,7 +199,7 @@ class HaProxy:
         await self.detach()
         async with self._lock:
             with _translate_errors("stop"):
-                await self._kill()
+                await self._launcher.kill()
                 await finish_in_thread(files.remove, self._directory)
             self._reset()
 
@@ -321,7 +312,7 @@ class HaProxy:
         self._dirty_slots.update(range(self._loaded_slot_count, len(self._pool)))
         await self._write_slots()
         await finish_in_thread(files.write, self._directory, static_files)
-        await self._wait_for_worker()
+        await self._launcher.wait_for_worker()
         _, loaded_hash = parse_info((await self._api.run(["show info"]))[0])
         if loaded_hash != config_hash:
             log.info("gateway.reloading", slots=len(self._pool))
@@ -330,7 +321,7 @@ class HaProxy:
                 await self._traffic.read()  # a worker empties its tables when it is replaced
             with contextlib.suppress(ConnectionError):
                 await self._api.reload()
-            await self._wait_for_worker(config_hash)
+            await self._launcher.wait_for_worker(config_hash)
         worker = await HaProxyWorker.inspect(self._api, self._clock.now_s())
         await self._certificates.synchronize(self._pool)
         await worker.update(self._desired, None, self._clock.now_s())
@@ -341,32 +332,12 @@ class HaProxy:
         self._dead_connections.notify_routes_changed()
         return worker
 
-    async def _wait_for_worker(self, config_hash: str = "") -> None:
-        """Wait until the master and a worker respond.
-
-        If `config_hash` is given, wait for a worker that has loaded that configuration.
-        """
-        ensure_running = partial(
-            process.ensure_running, self._directory, self._binary, self._namespace, self._cgroup
-        )
-        deadline_s = self._clock.now_s() + _START_TIMEOUT_S
-        while self._clock.now_s() < deadline_s:
-            if not process.is_running(self._directory):
-                await run_in_new_thread(ensure_running)
-            with contextlib.suppress(ConnectionError, FileNotFoundError):
-                pid, loaded_hash = parse_info((await self._api.run(["show info"]))[0])
-                if config_hash in ("", loaded_hash) and pid in await self._api.list_worker_pids():
-                    return
-            await self._clock.sleep(_POLL_S)
-        alert = await asyncio.to_thread(files.read_first_alert, self._directory)
-        raise OSError(f"HAProxy does not start: {alert or 'no error was logged'}")
-
     async def _watch(self) -> None:
         """Resynchronize after each worker restart, which may have interrupted a change."""
         while True:
             worker = self._worker
             try:
-                if worker is not None and not await _wait_for_exit(worker.pid):
+                if worker is not None and not await wait_for_exit(worker.pid, _RETRY_S):
                     continue
                 async with self._lock:
                     if self._worker is None or self._worker is worker:
@@ -377,12 +348,6 @@ class HaProxy:
                 log.warning("gateway.proxy_failed", reason=self._failure)
                 await self._clock.sleep(_RETRY_S)
 
-    async def _kill(self) -> None:
-        async with asyncio.timeout(_START_TIMEOUT_S):
-            while process.is_running(self._directory):
-                process.kill(self._directory)
-                await self._clock.sleep(_POLL_S)
-
     @contextlib.contextmanager
     def _invalidate_worker_on_error(self) -> Iterator[None]:
         try:
@@ -390,25 +355,6 @@ class HaProxy:
         except BaseException:
             self._worker = None
             raise
-
-
-async def _wait_for_exit(pid: int) -> bool:
-    """Wait up to `_RETRY_S` for a process to exit, and return whether it did.
-
-    The timeout lets the caller notice that a reload has replaced the worker.
-    """
-    try:
-        descriptor = linux.pidfd_open(pid)
-    except ProcessLookupError:
-        return True
-    try:
-        async with asyncio.timeout(_RETRY_S):
-            await pidfd.wait_for_exit(descriptor)
-    except TimeoutError:
-        return False
-    finally:
-        os.close(descriptor)
-    return True
 
 
 @contextlib.contextmanager
