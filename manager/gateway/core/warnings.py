@@ -177,8 +177,9 @@ def _iter_provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterat
             )
             if missing and options.get("service", "").endswith(HTTP_PROVIDER):
                 yield (
-                    f"the router {join_escaped_names([name])} will not match the rollout's header or "
-                    f"cookie, because Skep cannot copy its {join_escaped_names(missing)}: {remedy}"
+                    f"the router {join_escaped_names([name])} will not match the rollout's header "
+                    f"or cookie, because Skep cannot copy its {join_escaped_names(missing)}: "
+                    f"{remedy}"
                 )
                 return
 
