@@ -23,6 +23,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     reason:      one of `TRAFFIC_REASONS`.
     started_ns:  the estimated time of the first affected request, on the store's clock.
     last_ns:     the time of the newest affected requests; a problem outlasts them for a while.
+    recovered_ns:  the latest time since the start at which requests were fine; 0 if never.
     message:     the current figures. It has no program output, and names no other service.
     task_id:     the task with the most affected requests; "" if they reached no task.
     slow_ms:     for `SLOW_RESPONSES`, the latency above which a response counts as slow.
@@ -36,6 +37,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     task_id: str = ""
     slow_ms: int = 0
     last_ns: int = 0
+    recovered_ns: int = 0
     has_grpc_errors: bool = False
 
 

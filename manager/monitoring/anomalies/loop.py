@@ -54,6 +54,10 @@ class _Suspicion:
     next_attribution_s: float = -inf
     has_grpc_errors: bool = False
 
+    def to_store_ns(self, time_s: float) -> int:
+        """Convert a time of the burst to the store's clock."""
+        return self.started_ns + int((time_s - self.started_s) * SECOND_NS)
+
 
 @dataclass(slots=True)
 class _JudgedService:
@@ -198,12 +202,13 @@ def _describe(
     else:
         reason, level, slow_ms = SLOW_RESPONSES, Level.WARNING, judge.baseline.slow_ms
         message = describe_latency(suspicion.burst, judge.baseline, judge.abandoned, *details)
-    duration_s = suspicion.burst.last_s - suspicion.started_s
+    recovered_s = suspicion.burst.recovered_s
     return TrafficProblem(
         reason=reason,
         level=level,
         started_ns=suspicion.started_ns,
-        last_ns=suspicion.started_ns + int(duration_s * SECOND_NS),
+        last_ns=suspicion.to_store_ns(suspicion.burst.last_s),
+        recovered_ns=0 if recovered_s is None else suspicion.to_store_ns(recovered_s),
         message=message,
         task_id=suspicion.attribution.task_id,
         slow_ms=slow_ms,

@@ -2,6 +2,7 @@
 
     WATCHING ─ the period ends ─► PASSED
         ├─ crashes, errors ─────► FAILED       the revision goes from DEPLOYED to ROLLING_BACK
+        ├─ it ends while requests fail that the release is not blamed for ─► CANCELLED
         └─ a newer revision, or another command changes a service ─► CANCELLED
 
 The revision is DEPLOYED meanwhile, so it holds up no other command. It keeps its baseline and its
@@ -129,14 +130,20 @@ def judge_watch(
         return WatchVerdict(WatchState.CANCELLED, "the managers had no leader at its end")
     # A new leader needs some time to learn the traffic.
     has_doubt = now_ns < leader_since_ns + 2 * OUTAGE_DETECTION_NS
-    for name, service in services.items():
+    judged = {name: service for name, service in services.items() if _is_judged(revision, service)}
+    for name, service in judged.items():
         for verdict in _iter_verdicts(view, revision, service, problems, now_ns):
             if verdict.failure:
                 reason = f"service {name}: {verdict.failure}"
                 return WatchVerdict(WatchState.FAILED, reason, service.id)
             has_doubt = has_doubt or bool(verdict.inconclusive)
-    is_over = now_ns >= watch.ends_ns + (DOUBT_NS if has_doubt else 0)
-    return WatchVerdict(WatchState.PASSED if is_over else WatchState.WATCHING)
+    if now_ns < watch.ends_ns + (DOUBT_NS if has_doubt else 0):
+        return WatchVerdict(WatchState.WATCHING)
+    for name, service in judged.items():
+        if (problem := _find_errors(problems, service)) and _is_ongoing(problem, now_ns):
+            reason = f"service {name} is failing, perhaps not through this release"
+            return WatchVerdict(WatchState.CANCELLED, f"{reason}: {problem.message}")
+    return WatchVerdict(WatchState.PASSED)
 
 
 def with_earlier_errors(
@@ -184,12 +191,14 @@ def _iter_verdicts(
     problems: TrafficProblems,
     now_ns: int,
 ) -> Iterator[Verdict]:
-    if service.job is not None:
-        return
-    if service.spec.Name in revision.inherited_names or AUTO_ROLLBACK.read(service.spec.Labels):
-        yield judge_crashes(view, revision, service, now_ns, _list_judged_specs(view, service))
-        if problem := _find_errors(problems, service):
-            yield _judge_errors(view, revision, service, problem, now_ns)
+    yield judge_crashes(view, revision, service, now_ns, _list_judged_specs(view, service))
+    if problem := _find_errors(problems, service):
+        yield _judge_errors(view, revision, service, problem, now_ns)
+
+
+def _is_judged(revision: StackRevision, service: Service) -> bool:
+    is_changed = service.spec.Name in revision.inherited_names
+    return service.job is None and (is_changed or bool(AUTO_ROLLBACK.read(service.spec.Labels)))
 
 
 def _list_judged_specs(view: View | Transaction, service: Service) -> list[TaskSpec]:
@@ -225,26 +234,38 @@ def _judge_errors(
 ) -> Verdict:
     """Blame the release for errors that began after its start, and outlast every outage."""
     is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
-    if is_known or _began_earlier(problem, revision):
-        return Verdict()
+    if is_known or _began_earlier(
+        problem, revision
+    ):  # a rollback would return to a failing release
+        return Verdict(inconclusive=problem.message if _is_ongoing(problem, now_ns) else "")
     # A rollout aborts a canary that fails more than the old tasks. If it does not, both sides fail.
     if now_ns < problem.started_ns + DOUBT_NS and _began_with_canary(view, service, problem):
         return Verdict(inconclusive=problem.message)
     rollout = view.rollouts.get(service.id)
     since_ns = max(
         problem.started_ns,
+        problem.recovered_ns if _is_before_deploy(problem.started_ns, revision) else 0,
         rollout.since_ns if rollout and rollout.state is RolloutState.ABORTED else 0,
         find_outage_end_ns(view, revision, service, now_ns),
         find_disruption_end_ns(view, revision, service, now_ns),
     )
     # A problem outlasts its errors, and a release that has recovered needs no rollback.
-    if problem.last_ns >= max(since_ns + OUTAGE_DETECTION_NS, now_ns - OUTAGE_DETECTION_NS):
+    if problem.last_ns >= since_ns + OUTAGE_DETECTION_NS and _is_ongoing(problem, now_ns):
         return Verdict(failure=problem.message)
     return Verdict(inconclusive=problem.message)
 
 
 def _began_earlier(problem: TrafficProblem, revision: StackRevision) -> bool:
-    return problem.started_ns < revision.meta.created_ns - _START_TOLERANCE_NS
+    """Return whether requests were failing when the deploy began."""
+    return _is_before_deploy(max(problem.started_ns, problem.recovered_ns), revision)
+
+
+def _is_before_deploy(time_ns: int, revision: StackRevision) -> bool:
+    return time_ns < revision.meta.created_ns - _START_TOLERANCE_NS
+
+
+def _is_ongoing(problem: TrafficProblem, now_ns: int) -> bool:
+    return problem.last_ns >= now_ns - OUTAGE_DETECTION_NS
 
 
 def _find_errors(problems: TrafficProblems, service: Service) -> TrafficProblem | None:

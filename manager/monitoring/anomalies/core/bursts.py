@@ -32,6 +32,7 @@ class Burst:
     is_restart:     a task has stopped, which explains the hits or their end.
     is_replaced:    an update or a rollback has replaced the task with the most hits.
     reported_s:     when the burst became a problem.
+    recovered_s:    the latest time at which requests had been fine for `CALM_S`.
     """
 
     start_s: float
@@ -51,6 +52,7 @@ class Burst:
     is_restart: bool = False
     is_replaced: bool = False
     reported_s: float | None = None
+    recovered_s: float | None = None
 
     @property
     def span_s(self) -> float:

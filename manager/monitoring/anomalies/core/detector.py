@@ -105,6 +105,8 @@ class Detector:
         if self._has_ended(burst, now_s):
             self._close(burst, now_s)
             return burst
+        if now_s - burst.last_s >= CALM_S and self._has_recovered(burst):
+            burst.recovered_s = now_s
         if burst.reported_s is None and self.is_suspect and self._is_problem(burst, now_s):
             burst.reported_s, self.is_known = now_s, True
         return None
@@ -141,8 +143,10 @@ class Detector:
         if burst.reported_s is None and not burst.excess:
             return True
         hold_s = CALM_S if burst.reported_s is None else _HOLD_S
-        has_recovered = self._is_latest_calm and burst.calm_trials * burst.share >= _MISSING_HITS
-        return now_s - burst.last_s >= hold_s and (has_recovered or burst.is_replaced)
+        return now_s - burst.last_s >= hold_s and (self._has_recovered(burst) or burst.is_replaced)
+
+    def _has_recovered(self, burst: Burst) -> bool:
+        return self._is_latest_calm and burst.calm_trials * burst.share >= _MISSING_HITS
 
     def _close(self, burst: Burst, now_s: float) -> None:
         self.burst = None

@@ -62,7 +62,7 @@ def list_findings(shop: Shop) -> list[tuple[str, str]]:
 
 
 def report_errors(
-    shop: Shop, seconds: int, *, started_ns: int = 0, name: str = "web", task_id: str = ""
+    shop: Shop, seconds: int, *, started_ns=0, recovered_ns=0, name="web", task_id=""
 ) -> None:
     """Let time pass, while the leader finds that a service's requests fail."""
     started_ns, stored = started_ns or shop.clock.now_ns(), shop.get(name)
@@ -72,6 +72,7 @@ def report_errors(
             level=FindingLevel.ERROR,
             started_ns=started_ns,
             last_ns=shop.clock.now_ns(),
+            recovered_ns=recovered_ns,
             message="20 % of requests fail",
             task_id=task_id or live_tasks(shop.view, stored)[0].id,
         )
@@ -202,6 +203,35 @@ def test_errors_from_before_the_deploy_do_not_count_even_for_a_new_leader(shop: 
     report_errors(shop, 100)
 
     assert list_results(shop)[1] == ("deployed", "watching")
+
+
+@pytest.mark.parametrize(("seconds", "state"), [(20, "passed"), (400, "cancelled")])
+def test_release_passes_only_if_earlier_errors_end(shop: Shop, seconds: int, state: str) -> None:
+    shop.deploy(release("v1"))
+    started_ns = shop.clock.now_ns()
+    report_errors(shop, 10)
+    shop.deploy(release("v2"))
+
+    report_errors(shop, seconds, started_ns=started_ns)
+    shop.wait(400)
+
+    assert list_results(shop)[1] == ("deployed", state)
+
+
+@pytest.mark.parametrize(("seconds", "state"), [(10, "deployed"), (20, "rolled_back")])
+def test_errors_count_if_earlier_ones_had_stopped_but_were_still_reported(shop, seconds, state):
+    shop.deploy(release("v1"))
+    started_ns, web = shop.clock.now_ns(), shop.get("web")
+    report_errors(shop, 10)
+    shop.wait(10)
+    (problem,) = shop.leader.verdicts.problems[web.id]
+    problem = replace(problem, recovered_ns=shop.clock.now_ns())
+    shop.leader.verdicts.put(web.id, [problem], frozenset({ERROR_RATE}))
+    shop.deploy(release("v2"))
+
+    report_errors(shop, seconds, started_ns=started_ns, recovered_ns=shop.clock.now_ns())
+
+    assert shop.settle() == state
 
 
 @pytest.mark.parametrize(("labels", "state"), [({}, "deployed"), (WATCHED, "rolled_back")])

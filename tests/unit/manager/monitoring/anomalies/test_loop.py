@@ -104,6 +104,17 @@ async def test_problem_that_outlasts_its_errors_has_the_time_of_the_last(leader)
     assert problem.last_ns == NOW_NS + 80 * SECOND_NS
 
 
+async def test_problem_that_relapses_has_the_time_until_which_requests_were_fine(leader):
+    await leader.serve(60)
+    (first,) = await leader.serve(20, t1=count(25, 25))
+    await leader.serve(20)
+
+    (relapse,) = await leader.serve(10, t1=count(25, 25))
+
+    assert (first.recovered_ns, relapse.recovered_ns) == (0, NOW_NS + 100 * SECOND_NS)
+    assert relapse.started_ns == first.started_ns
+
+
 async def test_slow_responses_name_the_limit_and_the_past(leader):
     await leader.serve(60)
 
