@@ -6,9 +6,10 @@ BIN := .venv/bin
 TESTS ?= tests
 # Four on two cores: the tests of clusters mostly wait for other processes.
 WORKERS ?= 4
+TEST_TIMEOUT = 85m
 SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "$$docker"):$$PATH";
-RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
+RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 $(TEST_TIMEOUT) $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
 	--strict-skips --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
 NPM_RUN = npm --prefix skep/dashboard/web --no-update-notifier run
 export PYTHON
@@ -48,6 +49,7 @@ test-environment:
 test: test-environment ## run the unit tests and each feature's main tests, in 15 minutes; TESTS=... for others
 	@$(RUN_TESTS) $(if $(filter-out tests,$(TESTS)),,--main-tests) $(TESTS)
 
+test-all: TEST_TIMEOUT = 3h
 test-all: test-environment ## run all tests, also upgrades, packages and the releases' manuals
 	@$(RUN_TESTS) $(TESTS)
 
