@@ -63,7 +63,8 @@ class ProblemTracker:
         self._lapsed: set[str] = set()
         self._returned: dict[str, Finding] = {}
         self._seen_s: dict[str, tuple[float, float]] = {}
-        self._blind_until_s = now_s + _WARM_UP_S - END_AFTER_S
+        self._warm_s = now_s + _WARM_UP_S
+        self._blind_until_s = self._warm_s - END_AFTER_S
         self._now_s = now_s
 
     def observe(self, findings: Iterable[Finding], now_s: float) -> None:
@@ -74,10 +75,13 @@ class ProblemTracker:
                 self._blind_until_s = max(self._blind_until_s, now_s)
             if finding.Level in _CONFIRM_AFTER_S and finding.Reason not in _UNSENT_REASONS:
                 current.setdefault(compute_key(finding), finding)
-        for key in current:
+        for key, finding in current.items():
             first_s, last_s = self._seen_s.get(key, (now_s, now_s))
             has_lapsed = last_s < min(self._now_s, now_s - END_AFTER_S)
-            if has_lapsed:
+            # A finding about traffic has outlasted its requests' recovery already.
+            is_relapse = last_s < self._now_s and finding.Reason in TRAFFIC_REASONS
+            is_new_in_term = key not in self._seen_s and now_s >= self._warm_s
+            if has_lapsed or is_relapse or is_new_in_term:
                 self._lapsed.add(key)
             self._seen_s[key] = (now_s if has_lapsed else first_s, now_s)
         self._seen_s = {

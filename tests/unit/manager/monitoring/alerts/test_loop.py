@@ -130,6 +130,44 @@ def test_flapping_problem_is_sent_again_if_another_change_came_before_it(cluster
     assert causes[2:] == ["a deploy, 2 s earlier", "a rotation, 5 s earlier"]
 
 
+def test_new_leader_sends_a_flapping_problem_that_returns_after_another_change(cluster):
+    cluster.subscribe()
+    for _ in range(3):
+        cluster.show(replace(finding(), After="a deploy, 1 s earlier"), duration_s=30)
+        cluster.show(duration_s=90)
+    cluster.change_leader()
+    cluster.show(duration_s=90)
+
+    cluster.show(replace(finding(), After="a rotation, 2 s earlier"), duration_s=30)
+
+    assert cluster.list_events(field="After")[-1] == ("problem", "a rotation, 2 s earlier")
+
+
+def test_new_leader_that_blames_another_change_does_not_repeat_a_lasting_problem(cluster):
+    cluster.subscribe()
+    cluster.show(replace(finding(), After="a deploy, 1 s earlier"))
+    cluster.change_leader()
+    cluster.show(duration_s=20)
+
+    cluster.show(replace(finding(), After="a rotation, 2 s earlier"))
+
+    assert cluster.list_events() == [("problem", "web")]
+
+
+@pytest.mark.parametrize(
+    ("change", "events"),
+    [("a deploy", ["problem"]), ("a fix", ["problem", "resolved", "problem"])],
+)
+def test_errors_that_return_soon_are_sent_again_after_another_change(cluster, change, events):
+    cluster.subscribe()
+    cluster.show(replace(finding(ERROR_RATE), After="a deploy, 1 s earlier"))
+    cluster.show(duration_s=15)
+
+    cluster.show(replace(finding(ERROR_RATE), After=f"{change}, 9 s earlier"))
+
+    assert [event for event, _ in cluster.list_events()] == events
+
+
 def test_warning_that_becomes_an_error_is_sent_once_more(cluster):
     cluster.subscribe()
     for level in (Level.WARNING, Level.ERROR, Level.WARNING, Level.ERROR):
