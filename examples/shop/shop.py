@@ -76,10 +76,16 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
 
+class Server(ThreadingHTTPServer):
+    """A server that finishes its requests when it stops."""
+
+    daemon_threads = False
+    request_queue_size = 512  # with the default of 5, a short stall turns connections away
+
+
 def serve():
     """Serve until SIGTERM, and then finish the requests that have begun."""
-    with ThreadingHTTPServer(("", 8000), Handler) as server:
-        server.daemon_threads = False
+    with Server(("", 8000), Handler) as server:
         threading.Thread(target=server.serve_forever).start()
         STOPPING.wait()
         server.shutdown()
