@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -125,5 +126,19 @@ def test_errors_after_a_deploy_without_a_canary_roll_the_stack_back(manager: Hos
         output = shell.run(manager, "skep stack status --until-stable shop", exit_code=1)
 
     assert "after its deploy: service shop_web: " in output
-    assert "    | no such column\n" in output
+    assert re.search(r"    \| no such column \(\d+ times\)\n", output)
     wait_for_version(manager, "1")
+
+
+def test_fix_that_fails_too_is_neither_rolled_back_nor_passed(manager: Host) -> None:
+    write_stack(manager, {"auto-rollback: 10m": "auto-rollback: 30s"})
+    with steady_load(host_netns(manager), manager.address, 8080, rate=20):
+        shell.run(manager, "skep exec shop_web touch /broken")
+        wait_until(lambda: "error-rate" in list_problems(manager), "the finding", 90)
+        shell.run(manager, f"VERSION=3 {DEPLOY} --skip-canary shop")
+        shell.run(manager, "skep exec shop_web touch /broken")
+
+        output = shell.run(manager, "skep stack status --until-stable shop", exit_code=1)
+
+    assert "service shop_web is failing, perhaps not through this release" in output
+    wait_for_version(manager, "3")

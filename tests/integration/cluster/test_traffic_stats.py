@@ -89,7 +89,7 @@ def test_requests_show_by_service_revision_and_task(served):
 
     output = shell.run(follower, example("monitoring.md", "traffic"))
     rows = [line.split() for line in output.splitlines() if line]
-    assert {(row[0], row[-4], row[-1]) for row in rows} >= {
+    assert {(row[0], row[-5], row[-2]) for row in rows} >= {
         *(("1", "30", "0"), ("2", "0", "20"), ("web.1", "0", "20"))
     }
     assert "REQ/S" in follower.skep("top", "tasks")
