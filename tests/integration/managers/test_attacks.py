@@ -24,6 +24,7 @@ from protos.skep.v1 import (
     ca_pb2,
     control_pb2,
     dispatcher_pb2,
+    history_pb2,
     identity_pb2,
     images_pb2,
     logs_pb2,
@@ -50,7 +51,7 @@ from tests.support.waiting import wait_until
 def all_rpc_methods() -> Iterator[str]:
     """Yield the full names of all gRPC methods of a manager."""
     modules = (
-        access_pb2,
+        access_pb2, history_pb2,
         ca_pb2, control_pb2, dispatcher_pb2, identity_pb2, logs_pb2, membership_pb2, overlay_pb2,
         images_pb2, raft_pb2, relay_pb2, tunnel_pb2,
     )  # fmt: skip
