@@ -153,7 +153,9 @@ def main() -> None:
     address, port, rate = sys.argv[1:]
     os.nice(_NICENESS)
     stats = uvloop.run(_send_at_rate(address, int(port), float(rate)))
-    sys.stdout.buffer.write(msgspec.json.encode(stats))
+    # With PYTHONUNBUFFERED, `sys.stdout` may write only a part of a result that fills the pipe.
+    with open(sys.stdout.fileno(), "wb", closefd=False) as output:
+        output.write(msgspec.json.encode(stats))
 
 
 if __name__ == "__main__":
