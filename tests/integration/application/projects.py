@@ -16,7 +16,7 @@ import re
 import shlex
 import subprocess
 import sys
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import yaml
@@ -179,8 +179,8 @@ class Container:
         return self.execute(["sh", "-c", script], user).split("\0")[:-1]
 
     def execute(self, arguments, user=""):
-        with closing(self.machine.api().api) as api:
-            return api.exec_start(api.exec_create(self.id, arguments, user=user)).decode()
+        # On a busy machine, docker-py loses output that it reads together with the headers.
+        return self.machine.docker("exec", f"--user={user}", self.id, *arguments).stdout
 
 
 def _check_messages(output, expected):
