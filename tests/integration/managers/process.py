@@ -91,6 +91,8 @@ class ManagerProcess:
                 stdout=subprocess.PIPE,
                 stderr=log,
                 cwd=self.release,
+                # The kernel divides CPU time among sessions, and each container has its own.
+                start_new_session=True,
             )
         assert self.process.stdin is not None
         with suppress(BrokenPipeError):
