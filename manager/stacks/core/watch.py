@@ -234,9 +234,8 @@ def _judge_errors(
 ) -> Verdict:
     """Blame the release for errors that began after its start, and outlast every outage."""
     is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
-    if is_known or _began_earlier(
-        problem, revision
-    ):  # a rollback would return to a failing release
+    if is_known or _began_earlier(problem, revision):
+        # A rollback would return to a failing release.
         return Verdict(inconclusive=problem.message if _is_ongoing(problem, now_ns) else "")
     # A rollout aborts a canary that fails more than the old tasks. If it does not, both sides fail.
     if now_ns < problem.started_ns + DOUBT_NS and _began_with_canary(view, service, problem):

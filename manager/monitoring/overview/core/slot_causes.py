@@ -8,22 +8,16 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core.crashes import (
-    describe_error,
-)
+from manager.monitoring.overview.core.crashes import describe_error
 from manager.orchestrator.claims.core.placement import (
     WAITS_FOR_DATA,
     describe_serving,
     find_serving_task,
 )
-from manager.orchestrator.core.crash_loops import (
-    CRASH_LOOP_EXITS,
-)
+from manager.orchestrator.core.crash_loops import CRASH_LOOP_EXITS
 from manager.orchestrator.core.restart import is_finished
 from manager.reporting.finding import suggest_ps_command
-from manager.stacks.core.exited_servers import (
-    is_exited_server,
-)
+from manager.stacks.core.exited_servers import is_exited_server
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

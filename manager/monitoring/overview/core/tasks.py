@@ -25,9 +25,7 @@ from manager.monitoring.overview.core.slot_causes import (
     explain_unfilled_slot,
     suggest_command,
 )
-from manager.orchestrator.claims.core.placement import (
-    find_serving_task,
-)
+from manager.orchestrator.claims.core.placement import find_serving_task
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.crash_loops import (
     CRASH_LOOP_EXITS,
