@@ -23,6 +23,7 @@ has_library() { # on some systems ldconfig is only on root's PATH
 }
 is_static_busybox() { [ -x /bin/busybox ] && ! ldd /bin/busybox 2>/dev/null | grep -F '=>'; }
 has_init() { has docker-init || has tini || has catatonit; }
+has_wireguard_go() { has wireguard-go || has wireguard; }
 has_server() { has "$1" || [ -x "/usr/sbin/$1" ]; }
 
 if [ "$purpose" = dashboard ]; then
@@ -43,6 +44,8 @@ else
     need rsync has rsync
     need restic has restic
     need openssh-client has ssh
+    need wireguard-tools has wg
+    need wireguard-go has_wireguard_go
     if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
     if [ "$purpose" = cluster ]; then need openssl has openssl; fi
 fi
@@ -74,6 +77,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need xz-utils has xz
     need libatomic1 has_library libatomic.so.1 # for Playwright
     need strace has strace
+    need tcpdump has tcpdump
     need prometheus has prometheus
     need pebble has pebble
     need nginx-light has_server nginx
@@ -130,6 +134,7 @@ for package in "${missing[@]}"; do
         rsync) users="moves of volumes" ;;
         restic) users="backups to a repository" ;;
         openssh-client) users="backups over SFTP" ;;
+        wireguard-*) users="clusters that use WireGuard" ;;
         *) exit 1 ;;
     esac
     notes+=("Going on without $package: only $users need it.")
