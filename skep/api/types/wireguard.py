@@ -17,6 +17,32 @@ WIREGUARD_NODE_SUBNET: Final = IPv4Network("251.0.0.0/16")
 """The nodes' own addresses. Each further /16 of the block has their addresses behind one relay."""
 
 
+class WireGuardPhase(StrEnum):
+    """How far the traffic between nodes has moved into WireGuard.
+
+        off ◄──► preparing ◄──► switching ◄──► on
+
+    | phase     | the interface | a node sends     | a node accepts |
+    | off       | is absent     | directly         | direct traffic |
+    | preparing | is up         | directly         | both           |
+    | switching | is up         | inside WireGuard | both           |
+    | on        | is up         | inside WireGuard | only WireGuard |
+
+    Nodes in neighbouring phases understand each other. So the leader takes one step at a time, in
+    either direction, and only after all nodes have confirmed the current phase.
+    """
+
+    OFF = "off"
+    PREPARING = "preparing"
+    SWITCHING = "switching"
+    ON = "on"
+
+    @property
+    def carries_traffic(self) -> bool:
+        """Whether nodes send their traffic inside WireGuard."""
+        return self in (WireGuardPhase.SWITCHING, WireGuardPhase.ON)
+
+
 class WireGuardPeer(Struct, frozen=True, kw_only=True):
     """Another node. Keys are in base64, as `wg` prints them.
 
@@ -35,9 +61,10 @@ class WireGuardPeer(Struct, frozen=True, kw_only=True):
 
 
 class WireGuardConfig(Struct, frozen=True, kw_only=True):
-    """A node's own address, port and relay slot, and all its peers."""
+    """A node's own address, port and relay slot, all its peers, and the cluster's phase."""
 
     Address: str
+    Phase: WireGuardPhase = WireGuardPhase.ON
     Port: int = DEFAULT_WIREGUARD_PORT
     RelaySlot: int = 0
     Peers: tuple[WireGuardPeer, ...] = ()
