@@ -50,7 +50,7 @@ def _base_system(release: str, package: Path) -> Path:
 
 
 @contextmanager
-def _directory_in_memory() -> Iterator[str]:
+def directory_in_memory() -> Iterator[str]:
     """Yield a tmpfs directory, so that dpkg's fsync calls cost nothing."""
     with tempfile.TemporaryDirectory(dir=ROOTFS_CACHE) as directory:
         _run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory)
@@ -68,7 +68,7 @@ def minimal_system(release: str, *packages: str) -> Path:
     archive = ROOTFS_CACHE / f"{release}-{hashlib.sha256(names.encode()).hexdigest()[:8]}.tar"
     if not archive.exists():
         ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
-        with _directory_in_memory() as root, machine_network():
+        with directory_in_memory() as root, machine_network():
             debootstrap = subprocess.run(
                 ["debootstrap", "--variant=minbase", f"--include={names}", release, root, _MIRROR],
                 capture_output=True, text=True, check=False,

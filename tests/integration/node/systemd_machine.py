@@ -1,6 +1,6 @@
 """A Debian rootfs booted with systemd as PID 1, in private namespaces and a private cgroup.
 
-The machine has a cgroup v2 hierarchy with the host's v2 controllers, and an isolated network. As in
+The machine has a cgroup v2 hierarchy with the host's v2 controllers, and its own network. As in
 any container, /proc/sys is read-only except for /proc/sys/net, so the host stays unchanged.
 """
 
@@ -17,9 +17,10 @@ from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 _ENTER = """
 echo $$ >"$2/cgroup.procs"
-exec unshare --pid --fork --kill-child --mount --uts --ipc --cgroup --net sh -ec "$0" "$1"
+exec $4 unshare --pid --fork --kill-child --mount --uts --ipc --cgroup sh -ec "$0" "$1" "$3"
 """
 _BOOT = """
+hostname "$1"
 mount --make-rprivate /
 mount --bind "$0" "$0"
 cd "$0"
@@ -31,17 +32,17 @@ mount -t sysfs sysfs sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -o remount,bind,ro sys
 mount -t tmpfs -o mode=755 dev dev
-for node in "null 1 3" "zero 1 5" "full 1 7" "random 1 8" "urandom 1 9" "tty 5 0"; do
+mkdir dev/net dev/pts dev/shm
+for node in "null 1 3" "zero 1 5" "full 1 7" "random 1 8" "urandom 1 9" "tty 5 0" "net/tun 10 200"
+do
     set -- $node
     mknod -m 666 dev/$1 c $2 $3
 done
-mkdir dev/pts dev/shm
 mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 ln -s /proc/self/fd dev/fd
 for part in run tmp; do mount -t tmpfs -o mode=1777 $part $part; done
 chmod 755 run
-hostname machine
 ip link set lo up
 pivot_root . mnt
 umount -l /mnt
@@ -63,17 +64,23 @@ def cgroup2_mount() -> Path:
 class SystemdMachine:
     """A machine that can be booted from a rootfs and powered off repeatedly."""
 
-    def __init__(self, root: Path) -> None:
-        """Use the rootfs at `root`, which must have systemd installed."""
+    def __init__(self, root: Path, hostname: str = "machine", netns: str = "") -> None:
+        """Use the rootfs at `root`, which must have systemd installed.
+
+        netns:  the name of a network namespace to boot in, instead of an isolated one.
+        """
         self.root = root
+        self.hostname = hostname
+        self._enter_network = f"nsenter --net=/run/netns/{netns}" if netns else "unshare --net"
         self._cgroup = cgroup2_mount() / f"skep-test-{secrets.token_hex(3)}"
         self._process: subprocess.Popen[bytes] | None = None
 
     def boot(self) -> None:
         """Boot, and wait until systemd has started all units."""
         self._cgroup.mkdir()
+        arguments = self.root, self._cgroup, self.hostname, self._enter_network
         self._process = subprocess.Popen(
-            ["sh", "-ec", _ENTER, _BOOT, self.root, self._cgroup], stdin=subprocess.DEVNULL
+            ["sh", "-ec", _ENTER, _BOOT, *arguments], stdin=subprocess.DEVNULL
         )
         wait_until(self._has_systemd, "systemd")
         state = self.run("systemctl", "is-system-running", "--wait", check=False).strip()

@@ -1,0 +1,102 @@
+"""Cached root file systems of a rented Debian server, and a small apt mirror for them."""
+
+import fcntl
+import hashlib
+import re
+import shutil
+import subprocess
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.integration.cluster.lan import run
+from tests.integration.node.debian import (
+    RELEASES,
+    REPOSITORY,
+    ROOTFS_CACHE,
+    directory_in_memory,
+    minimal_system,
+)
+from tests.suite.namespaces import machine_network
+
+_SERVER_PACKAGES = ("systemd-sysv", "dbus", "openssh-server", "sudo")
+_WIREGUARD_PACKAGES = ("wireguard-tools", "wireguard-go")
+_FIREWALL_PACKAGES = ("ufw", "nftables", "iptables", "iproute2")
+_INSTALL = ("apt-get", "install", "-y", "-q", "--no-install-recommends")
+
+
+def build_fresh_system(system):
+    """Return a tar of a system with systemd, sshd and sudo, and nothing that Skep needs."""
+    with _lock(f"{system}-fresh"):
+        return minimal_system(RELEASES[system], *_SERVER_PACKAGES)
+
+
+def build_prepared_system(system):
+    """Return a tar of a fresh system that has Skep's dependencies, which saves their install."""
+    packages = (*_list_dependencies(), *_WIREGUARD_PACKAGES)
+    archive = _get_cache_path(system, packages).with_suffix(".tar")
+    with _lock(archive.name):
+        if not archive.exists():
+            with _unpack_with_indexes(system) as root:
+                run("chroot", root, *_INSTALL, *packages)
+                run("chroot", root, "systemctl", "disable", "haproxy")
+                run("chroot", root, "sh", "-c", "apt-get clean; rm -r /var/lib/apt/lists/*")
+                Path(root, "usr/sbin/policy-rc.d").unlink()
+                run("tar", "-C", root, "-cf", f"{archive}.part", ".")
+            Path(f"{archive}.part").rename(archive)
+    return archive
+
+
+def build_mirror(system):
+    """Return a flat apt repository with Skep's dependencies and some firewalls."""
+    packages = (*_list_dependencies(), *_WIREGUARD_PACKAGES, *_FIREWALL_PACKAGES)
+    mirror = _get_cache_path(system, packages).with_suffix(".mirror")
+    with _lock(mirror.name):
+        if not (mirror / "Packages").exists():
+            mirror.mkdir(exist_ok=True)
+            with _unpack_with_indexes(system) as root:
+                run("chroot", root, *_INSTALL, "--download-only", *packages)
+                for file in Path(root, "var/cache/apt/archives").glob("*.deb"):
+                    shutil.copy(file, mirror / file.name.replace("%", "_"))
+            index = "\n".join(map(_describe_package, sorted(mirror.glob("*.deb"))))
+            (mirror / "Packages").write_text(index)
+    return mirror
+
+
+def _list_dependencies():
+    control = (REPOSITORY / "packaging/deb/control").read_text()
+    names = re.search(r"^Depends: (.*)", control, re.MULTILINE)[1].replace("@PYTHON@", "3")
+    return re.findall(r"[a-z][a-z0-9.+-]+", names)
+
+
+def _describe_package(file):
+    digest = hashlib.sha256(file.read_bytes()).hexdigest()
+    fields = run("dpkg-deb", "--field", str(file))
+    return f"{fields}Filename: ./{file.name}\nSize: {file.stat().st_size}\nSHA256: {digest}\n"
+
+
+def _get_cache_path(system, packages):
+    names = ",".join((*_SERVER_PACKAGES, *packages))
+    return ROOTFS_CACHE / f"{system}-{hashlib.sha256(names.encode()).hexdigest()[:8]}"
+
+
+@contextmanager
+def _unpack_with_indexes(system):
+    """Yield a fresh system in which apt reaches Debian's mirror, and starts no service."""
+    archive = build_fresh_system(system)
+    with directory_in_memory() as root, machine_network():
+        run("tar", "-C", root, "-xf", str(archive))
+        for name in ("hosts", "resolv.conf"):
+            shutil.copyfile(f"/etc/{name}", f"{root}/etc/{name}")
+        Path(root, "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
+        Path(root, "usr/sbin/policy-rc.d").chmod(0o755)
+        subprocess.run(["chroot", root, "apt-get", "update", "-qq"], check=True)
+        yield root
+
+
+@contextmanager
+def _lock(name):
+    """Keep other test processes from building the same cache entry."""
+    ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
+    with (ROOTFS_CACHE / f"{name}.lock").open("w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
