@@ -42,6 +42,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "backup_writer_id": 4,
         "former_nodes": 4,
         "backups_paused_ns": 4,
+        "wireguard": 4,
     },
     RootCA: {"expiring_tokens": 3},
     JobRun: {"is_waiting": 2, "considered_ns": 2},
@@ -62,6 +63,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "host_networks": 4,
         "is_serving": 4,
         "offline_since_ns": 4,
+        "wireguard": 4,
     },
     SavedContent: {"replaced_ns": 4},
     StackRevision: {

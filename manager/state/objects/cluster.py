@@ -9,6 +9,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import SwarmSpec
 from skep.api.types.trust import TrustPolicy
+from skep.api.types.wireguard import WireGuardPhase
 
 
 class RootRotation(Struct, frozen=True, kw_only=True):
@@ -93,6 +94,20 @@ class FormerNode(Struct, frozen=True, kw_only=True):
     labels: dict[str, str] = field(default_factory=dict)
 
 
+class ClusterWireGuard(Struct, frozen=True, kw_only=True):
+    """The cluster's progress towards the setting of its WireGuard label.
+
+    previous_phase:  the phase of nodes that have not confirmed `phase` yet. Equal to `phase` once
+                     all nodes have confirmed it.
+    last_address:    the address that was assigned last. Allocation continues after it, since a
+                     node without a session may still know a removed node by its address.
+    """
+
+    phase: WireGuardPhase = WireGuardPhase.OFF
+    previous_phase: WireGuardPhase = WireGuardPhase.OFF
+    last_address: str = ""
+
+
 class Cluster(StoredObject, frozen=True, kw_only=True):
     """The cluster.
 
@@ -121,6 +136,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     backup_writer_id: str = ""
     former_nodes: list[FormerNode] = field(default_factory=list)
     backups_paused_ns: int = 0
+    wireguard: ClusterWireGuard = ClusterWireGuard()
 
     def __repr__(self) -> str:
         return f"Cluster(id={self.id!r}, meta={self.meta!r})"

@@ -63,6 +63,28 @@ class NodeDrain(Struct, frozen=True, kw_only=True):
     forced: list[str] = field(default_factory=list)
 
 
+class NodeWireGuard(Struct, frozen=True, kw_only=True):
+    """A node's address inside WireGuard, and its public keys in base64.
+
+    next_public_key:  the key that it has announced in a rotation, but does not use yet.
+    needs_new_key:    a rotation is due, and has not finished.
+    source_address:   the address from which a leader saw it connect, if that is not its own.
+    relay_slot:       from 1 to 15 if it passes packets on for other nodes; otherwise 0.
+    is_ready:         its interface has worked, so that it may get tasks with networks.
+    is_encrypted:     it has confirmed that it sends and accepts traffic only inside WireGuard.
+    """
+
+    address: str
+    public_key: str = ""
+    next_public_key: str = ""
+    key_created_ns: int = 0
+    needs_new_key: bool = False
+    source_address: str = ""
+    relay_slot: int = 0
+    is_ready: bool = False
+    is_encrypted: bool = False
+
+
 _description_parts: Interner[Any] = Interner()
 
 
@@ -87,6 +109,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     machine's networks; None before schema 4, and for a node that runs an older release.
     `is_serving` is set while the node is down but other nodes can still reach its containers.
     `offline_since_ns` is when the node last ceased to be ready; 0 if it is ready, or if unknown.
+    `wireguard` is None while WireGuard is off, and for a manager without an engine.
     """
 
     spec: NodeSpec = field(default_factory=NodeSpec)
@@ -102,6 +125,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     host_networks: HostNetworks | None = None
     is_serving: bool = False
     offline_since_ns: int = 0
+    wireguard: NodeWireGuard | None = None
 
     @property
     def display_name(self) -> str:

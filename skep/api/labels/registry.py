@@ -22,6 +22,7 @@ from skep.api.labels.table import (
     secrets,
     services,
     vault,
+    wireguard,
 )
 
 LABELS: Final[Mapping[str, Label[Any]]] = {
@@ -38,6 +39,7 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
         services,
         backups,
         networks,
+        wireguard,
         privileges,
         secrets,
         vault,
