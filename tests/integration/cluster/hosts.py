@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import secrets
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -23,7 +23,12 @@ LIVE_HOSTS: Cluster = []
 
 
 @contextmanager
-def hosts_on_a_lan(size: int, host_class: type[Host] = Host, name: str = "") -> Iterator[Cluster]:
+def hosts_on_a_lan(
+    size: int,
+    host_class: type[Host] = Host,
+    name: str = "",
+    lan_class: Callable[[str, int], Lan] = Lan,
+) -> Iterator[Cluster]:
     """Yield `size` hosts that are not started yet; on exit, assert that nothing is left.
 
     With a `name`, every run uses the same directories, so archived data can be restored there.
@@ -32,7 +37,7 @@ def hosts_on_a_lan(size: int, host_class: type[Host] = Host, name: str = "") -> 
     if not name:
         name = secrets.token_hex(3)
         roots = [Path(tempfile.mkdtemp(prefix=f"skep-{name}-{n}-")) for n in range(size)]
-    lan = Lan(name, size)
+    lan = lan_class(name, size)
     hosts = [
         host_class(
             roots[number],

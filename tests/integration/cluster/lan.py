@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import ClassVar
 
 from tests.integration.cluster.shaping import LinkShape, shaped_link
 from tests.support.waiting import wait_until
@@ -27,7 +28,7 @@ setting=/proc/sys/net/bridge/bridge-nf-call-{family}
 [ ! -e $setting ] || echo 0 >$setting
 """
 _PARTITION_RULES = """
-table bridge cut {
+table %s cut {
   set pairs { type ipv4_addr . ipv4_addr; }
   chain forward {
     type filter hook forward priority 0;
@@ -44,19 +45,13 @@ class Lan:
     name: str
     size: int
     _cuts: set[tuple[int, int]] = field(default_factory=set, init=False)
+    _cut_family: ClassVar[str] = "bridge"
 
     def build(self) -> None:
         """Create the namespaces, the bridge and the links between them."""
         run("ip", "netns", "add", self._switch)
-        self._in_switch("ip", "link", "add", "lan", "type", "bridge")
-        self._in_switch("ip", "link", "set", "lan", "up")
-        # A real switch filters no packets. A kernel without br_netfilter lacks these settings.
-        for family in ("iptables", "ip6tables", "arptables"):
-            self._in_switch("sh", "-c", _DISABLE_BRIDGE_NETFILTER.format(family=family))
-        subprocess.run(
-            ["ip", "netns", "exec", self._switch, "nft", "-f", "-"],
-            input=_PARTITION_RULES, text=True, check=True, capture_output=True,
-        )  # fmt: skip
+        self._build_switch()
+        self._in_switch("nft", _PARTITION_RULES % self._cut_family)
         for number in range(self.size):
             self._add_host(number)
 
@@ -131,11 +126,11 @@ class Lan:
 
     def unplug(self, number: int) -> None:
         """Take the host's switch port down, so that the host sees its link go down."""
-        self._in_switch("ip", "link", "set", f"port{number}", "down")
+        run("ip", "-n", self._port_namespace(number), "link", "set", f"port{number}", "down")
 
     def plug(self, number: int) -> None:
         """Bring the host's switch port up again."""
-        self._in_switch("ip", "link", "set", f"port{number}", "up")
+        run("ip", "-n", self._port_namespace(number), "link", "set", f"port{number}", "up")
 
     @contextmanager
     def shaped(self, *senders: int, shape: LinkShape) -> Iterator[None]:
@@ -150,12 +145,13 @@ class Lan:
         bucket = ("root", "tbf", "rate", f"{rate_mbit}mbit", "burst", "128k", "latency", "50ms")
         for number in range(self.size):
             run("tc", "-n", self.namespace(number), "qdisc", "replace", "dev", "eth0", *bucket)
-            run("tc", "-n", self._switch, "qdisc", "replace", "dev", f"port{number}", *bucket)
+            outside = self._port_namespace(number)
+            run("tc", "-n", outside, "qdisc", "replace", "dev", f"port{number}", *bucket)
 
     def replace_host(self, number: int) -> None:
         """Give a host without processes a fresh namespace, as after a reboot. It is unplugged."""
         mac = run("ip", "-n", self.namespace(number), "-br", "link", "show", "eth0").split()[2]
-        self._in_switch("ip", "link", "del", f"port{number}")
+        run("ip", "-n", self._port_namespace(number), "link", "del", f"port{number}")
         run("ip", "netns", "del", self.namespace(number))
         self._add_host(number)
         self.unplug(number)
@@ -165,11 +161,22 @@ class Lan:
     def _switch(self) -> str:
         return f"skep-{self.name}-lan"
 
+    def _port_namespace(self, _number: int, /) -> str:
+        """Return the namespace with the other end of a host's link."""
+        return self._switch
+
+    def _build_switch(self) -> None:
+        self._in_switch("ip", "link", "add", "lan", "type", "bridge")
+        self._in_switch("ip", "link", "set", "lan", "up")
+        # A real switch filters no packets. A kernel without br_netfilter lacks these settings.
+        for family in ("iptables", "ip6tables", "arptables"):
+            self._in_switch("sh", "-c", _DISABLE_BRIDGE_NETFILTER.format(family=family))
+
     def _change(self, operation: str, pairs: set[tuple[int, int]]) -> None:
         if not pairs:
             return
         elements = ", ".join(f"{self.address(a)} . {self.address(b)}" for a, b in pairs)
-        self._in_switch("nft", operation, "element", "bridge", "cut", "pairs", f"{{ {elements} }}")
+        self._in_switch("nft", f"{operation} element {self._cut_family} cut pairs {{ {elements} }}")
         self._cuts ^= pairs
 
     def _add_host(self, number: int) -> None:
