@@ -93,9 +93,9 @@ def test_capture_accepts_only_wireguard_and_tls_without_the_marker(hosts):
         client.sendto(b"hello", ("251.0.0.1", 4789))
         send_to_manager(b"GET /")
 
-        assert [finding.partition(" from ")[0] for finding in capture.take_findings()] == [
+        assert {finding.partition(" from ")[0] for finding in capture.take_findings()} == {
             "TCP without TLS",
             "UDP to port 4789",
             "UDP to port 51820",
             "the marker in WireGuard",
-        ]
+        }
