@@ -67,6 +67,11 @@ def push_databases(registry):
 
 def save_hub_images():
     """Return an archive of stand-ins for the images that examples/shop takes from Docker Hub."""
+    return docker_archive(make_hub_images())
+
+
+def make_hub_images():
+    """Return stand-ins for the images that examples/shop takes from Docker Hub."""
     links = [
         ImageFile("bin/python3", str(_PYTHON)),
         ImageFile("usr/bin/env", "/bin/busybox"),
@@ -77,7 +82,7 @@ def save_hub_images():
         [busybox_layer(), _make_python_layer(), make_layer(links)],
         {"Env": ["PATH=/usr/local/bin:/bin"]},
     )
-    return docker_archive([python, _make_postgres(), _make_redis()])
+    return [python, _make_postgres(), _make_redis()]
 
 
 def save_database(name):

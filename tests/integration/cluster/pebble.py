@@ -120,7 +120,14 @@ class Pebble:
 def pebble_on(host: Host) -> Iterator[Pebble]:
     """Run the CA in a host's network namespace."""
     enter = ("nsenter", f"--net=/run/netns/{host.network.namespace(host.number)}")
-    with _run_pebble(host.address, (14000, 15000, 8053, 8055), enter, 80) as pebble:
+    with pebble_at(host.address, enter) as pebble:
+        yield pebble
+
+
+@contextmanager
+def pebble_at(address: str, enter: Sequence[str]) -> Iterator[Pebble]:
+    """Run the CA at an address of the network namespace that the command `enter` enters."""
+    with _run_pebble(address, (14000, 15000, 8053, 8055), enter, 80) as pebble:
         yield pebble
 
 
