@@ -66,6 +66,7 @@ from skep.api.http.server import ApiServer
 from skep.api.types.cluster_images import ImageQuery, ReportedImage
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
+from skep.api.types.wireguard import WIREGUARD_BLOCK
 from skep.process.clock import Clock, SystemClock
 from skep.registry.credentials import parse_credentials
 
@@ -246,7 +247,12 @@ def _install_routes(swarm: SwarmWiring, app: Api, engine: Engine, clock: Clock) 
 async def _read_host_interfaces(swarm: SwarmWiring, engine: Engine) -> HostInterfaces:
     networks = engine.containers.networks.store.all()
     subnets = [subnet.subnet for network in networks for subnet in network.subnets]
-    return HostInterfaces(await list_interfaces(), subnets, swarm.config.default_advertise)
+    interfaces = [
+        interface
+        for interface in await list_interfaces()
+        if not any(address in WIREGUARD_BLOCK for address in interface.addresses)
+    ]
+    return HostInterfaces(interfaces, subnets, swarm.config.default_advertise)
 
 
 async def _read_host_networks(engine: Engine) -> HostNetworks:

@@ -13,6 +13,7 @@ import structlog
 from agent.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
 from agent.overlay.sync import OverlaySync
+from engine.core.overlay.addressing import TunnelAddressing
 from engine.networks import swarm_scope
 from engine.networks.record import SWARM, NetworkRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
@@ -89,7 +90,9 @@ class EngineOverlay:
             is_new = self._env.store.find(record.id) is None
             await put_overlay(self._env, record)
             if is_new and self._list_interfaces is not None:
-                _log_host_conflicts(record, await self._list_interfaces())
+                _log_host_conflicts(
+                    record, await self._list_interfaces(), self._env.state.addressing
+                )
         elif is_node_local(network.Spec):
             await swarm_scope.ensure_instance(self._env.networks, network)
 
@@ -184,8 +187,10 @@ class EngineOverlay:
             await self._env.state.gateway.repair()
 
 
-def _log_host_conflicts(network: NetworkRecord, interfaces: Sequence[Interface]) -> None:
-    for problem in diagnose_mtu([network], interfaces):
+def _log_host_conflicts(
+    network: NetworkRecord, interfaces: Sequence[Interface], addressing: TunnelAddressing
+) -> None:
+    for problem in diagnose_mtu([network], interfaces, addressing):
         log.warning("overlay.mtu_too_large", reason=problem)
     addresses = [str(address) for interface in interfaces for address in interface.addresses]
     for subnet in network.subnets:

@@ -17,11 +17,12 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.addresses import Interface
+from engine.core.overlay.addressing import TunnelAddressing
 from engine.core.overlay.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
-from engine.overlay.path_mtu import get_route_mtu, set_link_mtu
+from engine.overlay.path_mtu import get_inner_mtu, get_route_mtu, set_link_mtu
 from engine.overlay.record import has_explicit_mtu
 from engine.paths.report import list_broken_paths
 from skep.api.errors import SkepError
@@ -61,7 +62,7 @@ class MtuTracker:
         self._cluster_mtu = 0
         self._seen_s: dict[int, float] = {}  # when each MTU was last observed
         self._started_s = clock.now_s()
-        self._applied: tuple[int, bool] | None = None
+        self._applied: tuple[int, bool, bool] | None = None
         self._has_failed = False
         self._changed = Notifier()
         self.measured_bytes = 0
@@ -90,6 +91,8 @@ class MtuTracker:
             self._interfaces = await self._list_interfaces()
         except SkepError as error:
             log.warning("overlay.interfaces_not_read", error=error.message)
+        state = self._env.state
+        state.wireguard_mtu = self._find_interface_mtu([state.addressing.address])
         self.measured_bytes = self._measure()
         now_s = self._clock.now_s()
         self._seen_s |= dict.fromkeys({self.measured_bytes, self._cluster_mtu} - {0}, now_s)
@@ -100,13 +103,14 @@ class MtuTracker:
             min(self._seen_s, default=0),
             now_s - self._started_s >= _HOLD_TIME_S,
         )
-        if (link_mtu, may_increase) != self._applied:
+        desired = link_mtu, may_increase, state.addressing.phase.carries_traffic
+        if desired != self._applied:
             if link_mtu != self._env.state.link_mtu:
                 log.info("overlay.link_mtu_changed", link_mtu=link_mtu or _ETHERNET_MTU)
             self._has_failed = not await set_link_mtu(
                 self._env, link_mtu, may_increase=may_increase
             )
-            self._applied = None if self._has_failed else (link_mtu, may_increase)
+            self._applied = None if self._has_failed else desired
 
     def list_broken_paths(self) -> list[BrokenPath]:
         """Return the broken paths, omitting large-packet loss that the lowered MTU has fixed."""
@@ -124,37 +128,50 @@ class MtuTracker:
         """Return a problem for each network whose configured MTU is too large for the interface."""
         return [
             NodeProblem(reason="mtu-too-large", message=message, is_error=False)
-            for message in diagnose_mtu(self._env.store.all(), self._interfaces)
+            for message in diagnose_mtu(
+                self._env.store.all(), self._interfaces, self._env.state.addressing
+            )
         ]
 
     def _measure(self) -> int:
-        interface_mtus = (
+        # WireGuard's interface counts as soon as it exists, so that the routes are narrow enough
+        # before traffic moves there.
+        interface_mtu = self._env.state.wireguard_mtu or self._find_interface_mtu(
+            self._get_addresses()
+        )
+        probed_mtus = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
+        smallest = min([interface_mtu or _ETHERNET_MTU, *probed_mtus])
+        return max(smallest, MIN_LINK_MTU) if smallest < _ETHERNET_MTU else 0
+
+    def _find_interface_mtu(self, addresses: Iterable[str]) -> int:
+        """Return the MTU of the interface with the first address that any has; 0 if none has."""
+        mtus = (
             interface.mtu
-            for address in self._get_addresses()
+            for address in addresses
             for interface in self._interfaces
             if address in map(str, interface.addresses)
         )
-        probed_mtus = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
-        smallest = min([next(interface_mtus, _ETHERNET_MTU), *probed_mtus])
-        return max(smallest, MIN_LINK_MTU) if smallest < _ETHERNET_MTU else 0
+        return next(mtus, 0)
 
     def _fits_path_mtu(self, network_id: str, path: BrokenPath) -> bool:
         network = self._env.store.find(network_id)
         if network is None:
             return True
-        limit = compute_inner_mtu(path.address, path.mtu_bytes, is_encrypted=path.is_encrypted)
-        mtu = get_route_mtu(network, max(path.mtu_bytes, MIN_LINK_MTU)) or network.mtu
+        limit = get_inner_mtu(self._env, network, path.mtu_bytes)
+        mtu = get_route_mtu(self._env, network, max(path.mtu_bytes, MIN_LINK_MTU)) or network.mtu
         # Use the IPv4 minimum MTU for the ingress network, because users cannot disable its IPv6.
         return clamp_to_min_mtu(mtu, 6 if network.ipv6 and not network.is_ingress else 4) <= limit
 
 
-def diagnose_mtu(networks: Iterable[NetworkRecord], interfaces: Sequence[Interface]) -> list[str]:
+def diagnose_mtu(
+    networks: Iterable[NetworkRecord], interfaces: Sequence[Interface], addressing: TunnelAddressing
+) -> list[str]:
     """Return a message for each overlay network whose MTU option does not fit the interface."""
     problems = []
     for network in networks:
         if network.overlay is None or not has_explicit_mtu(network):
             continue
-        address = network.overlay.address
+        address = addressing.choose_source(network.overlay.address)
         for interface in interfaces:
             if address not in map(str, interface.addresses):
                 continue

@@ -110,7 +110,8 @@ async def prune_networks(
 @router.get("/skep/networks/differences", openapi_extra=describe(list[str]))
 async def get_differences(env: Networks) -> JsonResponse:
     """Compare the node's overlay networks with the state that the managers sent."""
-    mtu_problems = diagnose_mtu(env.overlay.store.all(), await env.list_interfaces())
+    interfaces, addressing = await env.list_interfaces(), env.overlay.state.addressing
+    mtu_problems = diagnose_mtu(env.overlay.store.all(), interfaces, addressing)
     return JsonResponse(await diagnose(env.overlay) + mtu_problems)
 
 

@@ -163,8 +163,8 @@ def build_encryption_spec(env: OverlayEnv) -> EncryptionSpec:
     paths: set[tuple[str, str, int]] = set()
     for network_id, overlay in state.encryption.networks.items():
         tunnels.update((tunnel.vni, overlay.port) for tunnel in overlay.tunnels)
-        net_state = state.find(network_id)
-        peers = net_state.peers.nodes if net_state is not None else ()
-        paths.update((overlay.address, peer, overlay.port) for peer in peers)
+        if (net_state := state.find(network_id)) is not None:
+            pairs = net_state.list_address_pairs(overlay.address, state.node_id)
+            paths.update((local, peer, overlay.port) for local, peer in pairs)
     keys = state.encryption.keys if tunnels else None
     return EncryptionSpec(frozenset(tunnels), frozenset(paths), keys)

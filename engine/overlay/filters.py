@@ -88,6 +88,15 @@ async def _run_script(env: OverlayEnv, network: NetworkRecord, script: str) -> N
         await env.nft.run(network.id, env.namespaces.path(network.id), script)
 
 
+async def update_tunnel_senders(
+    env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
+) -> None:
+    """Allow only the nodes with members on a network to send its traffic. Errors: Internal."""
+    assert network.overlay is not None
+    pairs = net_state.list_address_pairs(network.overlay.address, env.state.node_id)
+    await set_tunnel_senders(env, network, {peer for _, peer in pairs})
+
+
 async def set_tunnel_senders(
     env: OverlayEnv, network: NetworkRecord, nodes: Collection[str]
 ) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 import structlog
 
-from engine.core.overlay.overlay import diff_tables
+from engine.core.overlay.overlay import TablesChange, diff_tables
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.overlay.encryption import (
     disable_encryption,
@@ -23,6 +23,7 @@ from engine.overlay.filters import (
     remove_stale_tunnel_filter,
     set_tunnel_senders,
     sync_source_filter,
+    update_tunnel_senders,
 )
 from engine.overlay.state import NetworkState
 from engine.ports.overlay import OverlayNamespaceSpec
@@ -89,7 +90,8 @@ async def remove_stale_namespaces(env: OverlayEnv) -> None:
 async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
     """At daemon startup, adopt a network's existing namespace; return False if there is none.
 
-    Its neighbour and FDB entries are left unchanged until the managers' first update.
+    Its neighbour and FDB entries are left unchanged until the managers' first update, except
+    for those that would send outside WireGuard while it is on.
     """
     if not await env.namespaces.exists(network.id):
         return False
@@ -97,13 +99,20 @@ async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
         net_state = get_network_state(env, network)
         if not net_state.is_open:
             await enable_encryption(env, network)
-            await env.namespaces.open(_build_namespace_spec(network))
+            await env.namespaces.open(build_namespace_spec(network, net_state))
             await filter_cleartext(env, network)
-            actual = await env.namespaces.read_tables(network.id)
-            await set_tunnel_senders(env, network, set(actual.forwarding.values()))
+            await _adopt_peers(env, network, net_state)
             net_state.is_open = True
             await sync_source_filter(env, network, net_state)
     return True
+
+
+async def _adopt_peers(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState) -> None:
+    forwarding = (await env.namespaces.read_tables(network.id)).forwarding
+    nodes = set(filter(net_state.addressing.may_send_to, set(forwarding.values())))
+    forbidden = tuple(key for key, node in forwarding.items() if node not in nodes)
+    await env.namespaces.update_tables(network.id, TablesChange(removed_forwarding=forbidden))
+    await set_tunnel_senders(env, network, nodes)
 
 
 def get_network_state(env: OverlayEnv, network: NetworkRecord) -> NetworkState:
@@ -136,9 +145,9 @@ async def update_namespace(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> None:
     """Update an existing namespace to match the network's record. Errors: Internal."""
-    await set_tunnel_senders(env, network, net_state.peers.nodes)
+    await update_tunnel_senders(env, network, net_state)
     await enable_encryption(env, network)
-    await env.namespaces.open(_build_namespace_spec(network))
+    await env.namespaces.open(build_namespace_spec(network, net_state))
     await filter_cleartext(env, network)
     await reconcile_tables(env, network, net_state)
 
@@ -146,8 +155,8 @@ async def update_namespace(
 async def _open(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState) -> None:
     try:
         await enable_encryption(env, network)
-        await set_tunnel_senders(env, network, net_state.peers.nodes)
-        await env.namespaces.open(_build_namespace_spec(network))
+        await update_tunnel_senders(env, network, net_state)
+        await env.namespaces.open(build_namespace_spec(network, net_state))
         await filter_cleartext(env, network)
         await reconcile_tables(env, network, net_state)
     except BaseException:
@@ -159,13 +168,14 @@ async def _open(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
     net_state.is_open = True
 
 
-def _build_namespace_spec(network: NetworkRecord) -> OverlayNamespaceSpec:
+def build_namespace_spec(network: NetworkRecord, net_state: NetworkState) -> OverlayNamespaceSpec:
+    """Return the desired namespace of an overlay network."""
     overlay = network.overlay
     assert overlay is not None
     return OverlayNamespaceSpec(
         key=network.id,
         tunnels=tuple(overlay.tunnels),
         mtu=network.mtu,
-        local=overlay.address,
+        local=net_state.addressing.choose_source(overlay.address),
         port=overlay.port,
     )

@@ -25,7 +25,7 @@ from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.balance import update_balancers
 from engine.overlay.encryption import is_encrypted, sync_encryption
 from engine.overlay.env import OverlayEnv
-from engine.overlay.filters import list_tunnel_ports, set_tunnel_senders
+from engine.overlay.filters import list_tunnel_ports, update_tunnel_senders
 from engine.overlay.flows import delete_flows, retire_targets
 from engine.overlay.namespace import (
     close_unused_namespace,
@@ -108,12 +108,12 @@ async def set_members(
         env.state.notify_routes_changed(net_state)
         old_nodes = net_state.peers.nodes
         change = net_state.peers.update(
-            {id_: to_peer(member, env.state.node_id) for id_, member in changes.items()}
+            {id_: to_peer(net_state.members.get(id_), env.state.node_id) for id_ in changes}
         )
         if not net_state.is_open:
             return
-        if replace_all or old_nodes != net_state.peers.nodes:
-            await set_tunnel_senders(env, network, net_state.peers.nodes)
+        if replace_all or old_nodes != net_state.peers.nodes or net_state.addressing.accepts_both:
+            await update_tunnel_senders(env, network, net_state)
             if is_encrypted(network):
                 await sync_encryption(env)
         if replace_all:
@@ -275,10 +275,10 @@ def _store_member(
 ) -> None:
     key = _dns_key(network_id, member_id)
     if member is None:
-        net_state.members.pop(member_id, None)
+        net_state.remove_member(member_id)
         env.store.dns.drop(key)
         return
-    net_state.members[member_id] = member
+    net_state.put_member(member)
     if member.names:
         env.store.dns.put(key, {network_id: build_dns_entry(member.names, member.addresses)})
 

@@ -4,7 +4,7 @@ The MTU is set on the containers' routes, not on their interfaces: an interface 
 oversized incoming packets, and other nodes may not have lowered their MTU yet.
 
 The link MTU is the path MTU between nodes, or 0 if no limit applies. The route MTU is the link MTU
-minus the tunnel overhead.
+minus the tunnel overhead. With WireGuard, the link is its interface.
 """
 
 from __future__ import annotations
@@ -21,11 +21,18 @@ from skep.api.errors import SkepError
 log = structlog.get_logger(__name__)
 
 
-def get_route_mtu(network: NetworkRecord, link_mtu: int) -> int:
+def get_inner_mtu(env: OverlayEnv, network: NetworkRecord, link_mtu: int) -> int:
+    """Return the size of the largest container packet whose tunnel packet fits the link MTU."""
+    assert network.overlay is not None
+    source = env.state.addressing.choose_source(network.overlay.address)
+    return compute_inner_mtu(source, link_mtu, is_encrypted=is_encrypted(network))
+
+
+def get_route_mtu(env: OverlayEnv, network: NetworkRecord, link_mtu: int) -> int:
     """Return the route MTU for a network; 0 if the network's MTU fits or was set explicitly."""
     if network.overlay is None or not link_mtu or has_explicit_mtu(network):
         return 0
-    mtu = compute_inner_mtu(network.overlay.address, link_mtu, is_encrypted=is_encrypted(network))
+    mtu = get_inner_mtu(env, network, link_mtu)
     return mtu if mtu < network.mtu else 0
 
 
@@ -55,7 +62,7 @@ async def apply_route_mtu(
         network = env.store.find(endpoint.network_id)
         if network is None or network.overlay is None or has_explicit_mtu(network):
             continue
-        if not (mtu := get_route_mtu(network, env.state.link_mtu)) and not may_increase:
+        if not (mtu := get_route_mtu(env, network, env.state.link_mtu)) and not may_increase:
             continue
         mtus = {version: clamp_to_min_mtu(mtu, version) for version in (4, 6)}
         container_id = sandbox.container_id

@@ -13,10 +13,12 @@ from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from engine.core.networks.dns import DnsEntry
+from engine.core.overlay.addressing import TunnelAddressing
 from engine.core.overlay.balance import BalancerTable
-from engine.core.overlay.discovery import filter_targets, targets_by_address
+from engine.core.overlay.discovery import filter_targets, targets_by_address, to_peer
 from engine.core.overlay.esp import TunnelPath, XfrmConfig
 from engine.core.overlay.mesh import MeshTable, Port
 from engine.core.overlay.overlay import PeerTable, VxlanTunnel
@@ -91,10 +93,16 @@ class NetworkState:
     `is_open` is set while the namespace exists, and `is_synced` once all services are known.
     The targets on nodes in `unreachable_addresses` are withdrawn from load balancing. `services`
     still includes these targets, but `get_usable_service` omits them.
+
+    A member's `node_address` is the address to which this node sends, as `addressing` chooses it.
     """
 
-    def __init__(self, tunnels: tuple[VxlanTunnel, ...]) -> None:
+    def __init__(self, tunnels: tuple[VxlanTunnel, ...], addressing: TunnelAddressing) -> None:
         self.tunnels = tunnels
+        self.addressing = addressing
+        self.has_stale_tunnels = False  # the kernel does not have the current addressing yet
+        # By member id, the node address that the managers have sent, if the member has another.
+        self._direct_addresses: dict[str, str] = {}
         self.peers = PeerTable(tunnels)
         self.members: dict[str, Member] = {}
         self.services: dict[str, OverlayService] = {}
@@ -106,6 +114,60 @@ class NetworkState:
         self.unreachable_addresses: frozenset[str] = frozenset()
         # For each service with withdrawn targets, a copy of the service that omits them.
         self.filtered_services: dict[str, OverlayService] = {}
+
+    def put_member(self, member: Member) -> None:
+        """Store a member that the managers have sent."""
+        direct = member.node_address
+        address = self.addressing.choose_destination(member.node_id, direct)
+        if address == direct:
+            self._direct_addresses.pop(member.id, None)
+        else:
+            self._direct_addresses[member.id] = direct
+            member = replace(member, node_address=address)
+        self.members[member.id] = member
+
+    def remove_member(self, member_id: str) -> None:
+        """Remove a member, if it is known."""
+        self.members.pop(member_id, None)
+        self._direct_addresses.pop(member_id, None)
+
+    def get_direct_address(self, member: Member) -> str:
+        """Return the address of a member's machine, outside WireGuard."""
+        return self._direct_addresses.get(member.id, member.node_address)
+
+    def map_direct_addresses(self) -> dict[str, str]:
+        """Return the machines' addresses by node id; empty unless this node sends in WireGuard."""
+        return {self.members[id_].node_id: direct for id_, direct in self._direct_addresses.items()}
+
+    def set_addressing(self, addressing: TunnelAddressing, node_id: str) -> bool:
+        """Choose the members' node addresses again; return whether the tunnels must change."""
+        old, self.addressing = self.addressing, addressing
+        if old == addressing:
+            return False
+        moved = {}
+        for member in list(self.members.values()):
+            self.put_member(replace(member, node_address=self.get_direct_address(member)))
+            if self.members[member.id] != member:
+                moved[member.id] = to_peer(self.members[member.id], node_id)
+        self.peers.update(moved)
+        if (old.phase, old.address) != (addressing.phase, addressing.address):
+            return True
+        # Without members, the kernel has the entries of the previous daemon, which must stay.
+        return bool(moved) or (addressing.accepts_both and bool(self.members))
+
+    def list_address_pairs(self, own_direct: str, node_id: str) -> set[tuple[str, str]]:
+        """Return each (own address, peer's address) between which tunnel packets may travel."""
+        addressing = self.addressing
+        if not addressing.accepts_both:
+            source = addressing.choose_source(own_direct)
+            return {(source, peer) for peer in self.peers.nodes}
+        nodes = {(m.node_id, self.get_direct_address(m)) for m in self.members.values()}
+        return {
+            pair
+            for peer_id, direct in nodes
+            if peer_id != node_id
+            for pair in addressing.list_pairs(own_direct, peer_id, direct)
+        }
 
     def get_usable_service(self, service_id: str) -> OverlayService | None:
         """Return a service with the targets that may get new connections from this node."""
@@ -155,6 +217,9 @@ class OverlayState:
         self.changed = asyncio.Event()
         # The path MTU between nodes; 0 if no limit applies.
         self.link_mtu = 0
+        self.addressing = TunnelAddressing()
+        # The MTU of the WireGuard interface; 0 without one.
+        self.wireguard_mtu = 0
         self.encryption = EncryptionState()
         self.balancers: dict[str, BalancerTable] = {}
         # Sandboxes from the previous daemon run whose balancer tables have not been rebuilt yet.
@@ -197,7 +262,7 @@ class OverlayState:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""
         net_state = self._networks.get(network_id)
         if net_state is None or net_state.tunnels != tunnels:
-            net_state = self._networks[network_id] = NetworkState(tunnels)
+            net_state = self._networks[network_id] = NetworkState(tunnels, self.addressing)
         return net_state
 
     def find(self, network_id: str) -> NetworkState | None:
@@ -255,17 +320,19 @@ def describe_services(state: OverlayState, network_id: str) -> dict[str, Service
                 f"Target: {port.TargetPort}, Publish: {port.PublishedPort}"
                 for port in state.published.get(service.id, service).ports
             ],
-            Tasks=[_describe_task(members[key]) for key in service.targets if key in members],
+            Tasks=[
+                _describe_task(net_state, members[key]) for key in service.targets if key in members
+            ],
         )
         for service in net_state.services.values()
         if service.names
     }
 
 
-def _describe_task(member: Member) -> NetworkTaskInfo:
+def _describe_task(net_state: NetworkState, member: Member) -> NetworkTaskInfo:
     return NetworkTaskInfo(
         Name=next(iter(member.names), member.id),
         EndpointID=member.id,
         EndpointIP=next(iter(member.addresses), ""),
-        Info={"Host IP": member.node_address},
+        Info={"Host IP": net_state.get_direct_address(member)},
     )

@@ -13,6 +13,7 @@ from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.namespace import get_network_state, list_overlay_networks
+from engine.overlay.path_mtu import get_inner_mtu
 from engine.overlay.state import NetworkState
 from engine.paths.core.frames import build_probe, parse_source_mac, parse_token
 from engine.paths.core.path import Probe
@@ -71,7 +72,9 @@ class ProbedNetworks:
         for id_ in records.keys() - sockets.network_ids:
             mtus[id_] = await self._open(records[id_])
         networks = {
-            id_: _OpenNetwork(record, state, state.version, min(record.mtu, mtus[id_]))
+            id_: _OpenNetwork(
+                record, state, state.version, min(_get_probe_mtu(env, record), mtus[id_])
+            )
             for id_, record in records.items()
             if mtus[id_] and (state := env.state.find(id_)) is not None
         }
@@ -124,6 +127,14 @@ class ProbedNetworks:
         return self._sockets.read_mtu(record.id, _list_vnis(record))
 
 
+def _get_probe_mtu(env: OverlayEnv, record: NetworkRecord) -> int:
+    """Return the size of a network's large probes. Larger ones would not fit into WireGuard."""
+    addressing, interface_mtu = env.state.addressing, env.state.wireguard_mtu
+    if not addressing.phase.carries_traffic or not interface_mtu:
+        return record.mtu
+    return min(record.mtu, get_inner_mtu(env, record, interface_mtu))
+
+
 def _has_tunnels_to_peers(state: NetworkState) -> bool:
     return state.is_open and state.peers.has_nodes
 
@@ -143,4 +154,5 @@ def _to_probed_network(network: _OpenNetwork) -> ProbedNetwork:
         is_encrypted=is_encrypted(record),
         members=state.members,
         target_ids={id_ for service in state.services.values() for id_ in service.targets},
+        direct_addresses=state.map_direct_addresses(),
     )

@@ -21,6 +21,7 @@ from engine.paths.networks import ProbedNetworks
 from engine.paths.sockets import TunnelSockets, is_host_up
 from engine.paths.withdraw import TargetWithdrawal
 from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.wireguard import is_wireguard_address
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
@@ -159,11 +160,13 @@ class Prober:
             fault = PathFault.BLOCKED if self._is_host_up.get(key) else PathFault.SILENT
         else:
             return None
+        is_wireguard = is_wireguard_address(key.address)
         return BrokenPath(
             node_id=path.spec.node_id,
-            address=key.address,
+            address=path.spec.direct_address,
             fault=fault,
-            port=path.spec.port,
+            port=self._env.state.addressing.port if is_wireguard else path.spec.port,
+            is_wireguard=is_wireguard,
             is_encrypted=key.is_encrypted,
             network_ids=path.spec.network_ids,
             mtu_bytes=mtu_bytes,
@@ -185,7 +188,7 @@ class Prober:
             failed = {path.key: path for path in self._monitor.list_failed()}
             keys = [*failed.keys() - self._is_host_up.keys(), *filter(failed.get, self._is_host_up)]
             paths = [failed[key] for key in keys[:_HOSTS_PER_CHECK]]
-            results = await asyncio.gather(*(self._check_host(path.key.address) for path in paths))
+            results = await asyncio.gather(*(self._is_machine_up(path) for path in paths))
             # Wait, so that a host that has just come back up is not reported as blocked.
             await self._clock.sleep(_HOST_CHECK_INTERVAL_S / 2)
             for path, is_up in zip(paths, results, strict=True):
@@ -194,6 +197,10 @@ class Prober:
                     self._is_host_up[path.key] = is_up
             if all(path.key in self._is_host_up for path in self._monitor.list_failed()):
                 await self._clock.sleep(_HOST_CHECK_INTERVAL_S / 2)
+
+    async def _is_machine_up(self, path: Path) -> bool:
+        """Check a peer's machine outside WireGuard, unless another node has the same address."""
+        return path.spec.has_own_address and await self._check_host(path.spec.direct_address)
 
     async def _reset_stuck_periodically(self) -> None:
         while True:

@@ -71,6 +71,13 @@ class OverlayNamespaces(Protocol):
     async def update_tables(self, key: str, change: TablesChange) -> None:
         """Update the tables. Deleting an absent entry is not an error. Errors: Internal."""
 
+    async def move_tunnels(self, spec: OverlayNamespaceSpec, change: TablesChange) -> None:
+        """Change the tunnels' source address and their tables at once, while they carry traffic.
+
+        Does nothing if the address family changes, for which `open` must replace the tunnels.
+        Errors:  Internal.
+        """
+
 
 class Encryption(Protocol):
     """IPsec encryption of VXLAN packets between nodes."""

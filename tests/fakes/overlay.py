@@ -86,6 +86,11 @@ class FakeOverlayNamespaces:
         """Return the namespace's tables."""
         return self.tables_by_key[key]
 
+    async def move_tunnels(self, spec: OverlayNamespaceSpec, change: TablesChange) -> None:
+        """Replace the spec, and apply a change."""
+        self.specs[spec.key] = spec
+        await self.update_tables(spec.key, change)
+
     async def update_tables(self, key: str, change: TablesChange) -> None:
         """Apply a change."""
         before = self.tables_by_key[key]

@@ -81,6 +81,15 @@ def add_vxlan(
     return NetlinkMessage(NEW_LINK, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, body)
 
 
+def set_vxlan_source(name: str, local: str) -> NetlinkMessage:
+    """Change a VXLAN device's source address to another one of the same family."""
+    address = ip_address(local)
+    data = pack_attribute(_VXLAN_LOCAL if address.version == 4 else _VXLAN_LOCAL6, address.packed)
+    info = pack_attribute(_INFO_KIND, b"vxlan") + pack_attribute(_INFO_DATA, data)
+    body = pack_link_header(name) + pack_attribute(_IFLA_LINKINFO, info)
+    return NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)
+
+
 def add_bridge_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
     """Add a link to the bridge and set it up, with learning and unicast flooding disabled."""
     data = pack_attribute(_BRPORT_LEARNING, b"\0") + pack_attribute(_BRPORT_UNICAST_FLOOD, b"\0")

@@ -30,6 +30,7 @@ from engine.core.overlay.overlay import (
     VxlanTunnel,
 )
 from engine.ports.overlay import OverlayNamespaceSpec
+from skep.api.types.wireguard import is_wireguard_address
 
 T = TypeVar("T")
 
@@ -88,6 +89,10 @@ class KernelOverlayNamespaces:
         if change:
             await self._run(lambda: _apply_change(self._directory / key, change))
 
+    async def move_tunnels(self, spec: OverlayNamespaceSpec, change: TablesChange) -> None:
+        """Change the tunnels' source address and their tables at once. Errors: Internal."""
+        await self._run(lambda: self._move_tunnels(spec, change))
+
     def close_socket(self) -> None:
         """Close the netlink socket."""
         self._host.close()
@@ -115,8 +120,27 @@ class KernelOverlayNamespaces:
                 self._close(spec.key)
             raise
 
+    def _move_tunnels(self, spec: OverlayNamespaceSpec, change: TablesChange) -> None:
+        action = f"change the address of the overlay network {spec.key}"
+        with translate_errors(action):
+            local = self._choose_source_address(spec.local)
+        with namespaces.enter_namespace(self._directory / spec.key, action) as connection:
+            tunnels = netlink_overlay.list_tunnels(connection)
+            sources = [netlink_overlay.set_vxlan_source(tunnel.name, local) for tunnel in tunnels]
+            try:
+                # The source comes first: a forwarding entry caches it until the entry changes.
+                _send_change(connection, change, sources)
+            except NetlinkError as error:
+                if error.errno != errno.EOPNOTSUPP:  # the address family has changed
+                    raise
+
     def _choose_source_address(self, address: str) -> str:
-        """Return `address`, or the wildcard address if it is not local (for example, with NAT)."""
+        """Return `address`, or the wildcard address if it is not local (for example, with NAT).
+
+        A WireGuard address stays while its interface is missing, so that the tunnel cannot send.
+        """
+        if is_wireguard_address(address):
+            return address
         parsed = ip_address(address)
         host_addresses = (ip_interface(cidr).ip for _, cidr in netlink.list_addresses(self._host))
         return address if parsed.is_loopback or parsed in host_addresses else str(type(parsed)(0))
@@ -269,28 +293,35 @@ def _read_tables(path: Path) -> KernelTables:
 
 def _apply_change(path: Path, change: TablesChange) -> None:
     with namespaces.enter_namespace(path, "change the tables of an overlay network") as connection:
-        indexes = {tunnel.vni: tunnel.index for tunnel in netlink_overlay.list_tunnels(connection)}
-        deletions = [
-            netlink_overlay.delete_neighbour(indexes[vni], address)
-            for vni, address in change.removed_neighbours
-            if vni in indexes
-        ]
-        for vni, mac in change.removed_forwarding:
-            if vni in indexes:
-                deletions += netlink_overlay.delete_remote_fdb_entries(indexes[vni], mac)
-        _send(connection, deletions, ignore=netlink_overlay.NOT_FOUND_ERRNOS)
-        additions = [
-            message
-            for (vni, mac), node in change.forwarding.items()
-            if vni in indexes  # another network may have taken over the tunnel
-            for message in netlink_overlay.add_remote_fdb_entries(indexes[vni], mac, node)
-        ]
-        additions += [
-            netlink_overlay.set_neighbour(indexes[vni], address, mac)
-            for (vni, address), mac in change.neighbours.items()
-            if vni in indexes
-        ]
-        _send(connection, additions)
+        _send_change(connection, change)
+
+
+def _send_change(
+    connection: NetlinkSocket, change: TablesChange, before_additions: Sequence[NetlinkMessage] = ()
+) -> None:
+    indexes = {tunnel.vni: tunnel.index for tunnel in netlink_overlay.list_tunnels(connection)}
+    deletions = [
+        netlink_overlay.delete_neighbour(indexes[vni], address)
+        for vni, address in change.removed_neighbours
+        if vni in indexes
+    ]
+    for vni, mac in change.removed_forwarding:
+        if vni in indexes:
+            deletions += netlink_overlay.delete_remote_fdb_entries(indexes[vni], mac)
+    _send(connection, deletions, ignore=netlink_overlay.NOT_FOUND_ERRNOS)
+    additions = [
+        message
+        for (vni, mac), node in change.forwarding.items()
+        if vni in indexes  # another network may have taken over the tunnel
+        for message in netlink_overlay.add_remote_fdb_entries(indexes[vni], mac, node)
+    ]
+    additions += [
+        netlink_overlay.set_neighbour(indexes[vni], address, mac)
+        for (vni, address), mac in change.neighbours.items()
+        if vni in indexes
+    ]
+    _send(connection, before_additions)
+    _send(connection, additions)
 
 
 def _send(

@@ -12,7 +12,7 @@ that it probes even when there are no tasks: their sandboxes and gateways are al
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -45,7 +45,10 @@ class Route(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProbedNetwork:
-    """A network with tunnels on this node. `members` are ordered oldest first."""
+    """A network with tunnels on this node. `members` are ordered oldest first.
+
+    direct_addresses:  by node id, the machines' addresses if the tunnels are inside WireGuard.
+    """
 
     id: str
     port: int
@@ -53,6 +56,7 @@ class ProbedNetwork:
     is_encrypted: bool
     members: Mapping[str, Member]
     target_ids: Collection[str]
+    direct_addresses: Mapping[str, str] = field(default_factory=dict)
 
 
 class _SharedNetwork(NamedTuple):
@@ -64,9 +68,15 @@ class _SharedNetwork(NamedTuple):
 
 @dataclass
 class PathSpec:
-    """A path to probe, with the networks that it serves."""
+    """A path to probe, with the networks that it serves.
+
+    direct_address:   the address of the peer's machine.
+    has_own_address:  no other known node has that address, as nodes behind routers may.
+    """
 
     local_node_id: str
+    direct_address: str = ""
+    has_own_address: bool = True
     shared_networks: list[_SharedNetwork] = field(default_factory=list)
 
     @property
@@ -116,11 +126,17 @@ class PathSpec:
 def list_paths(local_node_id: str, networks: Iterable[ProbedNetwork]) -> dict[PathKey, PathSpec]:
     """Return the paths to the nodes with targets on these networks, and to the probe partners."""
     paths: dict[PathKey, PathSpec] = {}
+    direct_addresses: dict[str, str] = {}
     for network in networks:
+        direct_addresses |= network.direct_addresses
         local_tasks = list(islice(_iter_local_tasks(local_node_id, network), _MAX_SOURCE_TASKS))
         for (node_id, address), targets in _group_targets_by_peer(local_node_id, network).items():
             spec = paths.setdefault(PathKey(address, network.is_encrypted), PathSpec(local_node_id))
             spec.shared_networks.append(_SharedNetwork(network, node_id, local_tasks, targets))
+    node_counts = Counter(direct_addresses.values())
+    for key, spec in paths.items():
+        spec.direct_address = direct_addresses.get(spec.node_id, key.address)
+        spec.has_own_address = node_counts[spec.direct_address] <= 1
     return paths
 
 

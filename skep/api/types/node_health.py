@@ -45,10 +45,10 @@ class PathFault(StrEnum):
 class BrokenPath(Struct, frozen=True, kw_only=True):
     """A tunnel to another node that fails its probes.
 
-    address:     the peer's tunnel endpoint address.
-    port:        the tunnel's UDP port. An encrypted path uses IPsec ESP instead.
+    address:     the address of the peer's machine, also if the tunnel is inside WireGuard.
+    port:        the UDP port between the machines. Outside WireGuard, an encrypted path uses ESP.
     network_ids: the networks that the reporting node shares with the peer over this path.
-    mtu_bytes:   the path MTU between the machines; 0 if it is not known.
+    mtu_bytes:   the largest tunnel packet that arrives, without WireGuard's headers; 0 if unknown.
     """
 
     node_id: str
@@ -58,6 +58,7 @@ class BrokenPath(Struct, frozen=True, kw_only=True):
     is_encrypted: bool = False
     network_ids: tuple[str, ...] = ()
     mtu_bytes: int = 0
+    is_wireguard: bool = False
 
 
 class NodeProblem(Struct, frozen=True, kw_only=True):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, ip_address
 from typing import Final
 
 from msgspec import Struct
@@ -15,6 +15,11 @@ WIREGUARD_BLOCK: Final = IPv4Network("251.0.0.0/12")
 
 WIREGUARD_NODE_SUBNET: Final = IPv4Network("251.0.0.0/16")
 """The nodes' own addresses. Each further /16 of the block has their addresses behind one relay."""
+
+
+def is_wireguard_address(address: str) -> bool:
+    """Return whether an IP address, without a prefix length, is inside WireGuard."""
+    return ip_address(address) in WIREGUARD_BLOCK
 
 
 class WireGuardPhase(StrEnum):

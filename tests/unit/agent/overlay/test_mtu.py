@@ -6,6 +6,7 @@ import pytest
 
 from agent.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
+from engine.core.overlay.addressing import TunnelAddressing
 from engine.networks.record import NetworkRecord, OverlayRecord
 
 
@@ -32,8 +33,10 @@ def test_mtu_above_the_limit_of_the_data_path_is_reported(address, options, limi
         Interface("eth0", (ip_address(address),), mtu=1400),
     ]
 
-    (problem,) = diagnose_mtu([overlay(address, limit + 1, options)], interfaces)
+    (problem,) = diagnose_mtu(
+        [overlay(address, limit + 1, options)], interfaces, TunnelAddressing()
+    )
 
     assert "eth0 (MTU 1400)" in problem
     assert problem.endswith(f"-o com.docker.network.driver.mtu={limit}")
-    assert diagnose_mtu([overlay(address, limit, options)], interfaces) == []
+    assert diagnose_mtu([overlay(address, limit, options)], interfaces, TunnelAddressing()) == []
