@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from contextvars import ContextVar
 from http.client import HTTPException, HTTPResponse, IncompleteRead
@@ -23,7 +23,7 @@ from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from skep.client.connection.resolve import resolve_endpoint
 from skep.client.connection.stream import DaemonStream, suggest_tls_setting
 from skep.client.connection.token import build_token_headers
-from skep.client.connection.transport import RelayNotFound
+from skep.client.connection.transport import RelayNotFound, Transport
 from skep.client.core.endpoint import Endpoint
 
 T = TypeVar("T")
@@ -63,8 +63,17 @@ class ApiClient:
              another SkepError if a retry cannot help, as with a wrong certificate.
     """
 
-    def __init__(self, endpoint: Endpoint, headers: Mapping[str, str] | None = None) -> None:
-        """Create a client that adds `headers` to each request."""
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        headers: Mapping[str, str] | None = None,
+        open_transport: Callable[[], Transport] | None = None,
+    ) -> None:
+        """Create a client that adds `headers` to each request.
+
+        open_transport:  connects to the daemon, in place of the transport that `endpoint` names.
+        """
+        self._open_transport = open_transport
         self.endpoint = endpoint
         self._headers = headers or {}
         self._ssh_relay = "docker"
@@ -181,7 +190,7 @@ class ApiClient:
         stream = None if is_upgrade else self._swap_idle(None)
         while True:
             is_reused, relay = stream is not None, self._ssh_relay
-            stream = stream or DaemonStream(self.endpoint, relay, timeout_s)
+            stream = stream or DaemonStream(self.endpoint, relay, timeout_s, self._open_transport)
             if is_upgrade:
                 stream.read_ahead_bytes = 1
             try:

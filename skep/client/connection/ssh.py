@@ -8,6 +8,7 @@ import shlex
 import subprocess
 import tempfile
 import threading
+from collections.abc import Sequence
 from contextlib import suppress
 
 from skep.api.errors import Unauthenticated, Unsupported
@@ -17,7 +18,8 @@ from skep.client.core.endpoint import Endpoint
 _CHUNK_BYTES = 256 * 1024
 _MAX_QUEUED_CHUNKS = 8
 _EXIT_TIMEOUT_S = 5.0
-_MAX_MESSAGE_BYTES = 2000
+_MAX_STDERR_BYTES = 64 * 1024
+_MAX_MESSAGE_LENGTH = 2000
 _COMMAND_NOT_FOUND = 127
 # Retrying after these errors cannot succeed, and may get the client's address banned.
 _LOGIN_FAILURES = ("Permission denied (", "Host key verification failed", "Too many authentication")
@@ -29,12 +31,12 @@ class SshTransport:
     A thread reads the output, since Windows has no time-outs on pipes.
     """
 
-    def __init__(self, endpoint: Endpoint, relay: str) -> None:
+    def __init__(self, endpoint: Endpoint, command: Sequence[str]) -> None:
         self._endpoint = endpoint
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - closed by close()
         try:
             self._process = subprocess.Popen(
-                build_ssh_command(endpoint, relay),
+                command,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=self._stderr,
@@ -100,21 +102,28 @@ class SshTransport:
                 self._chunks.put(chunk)
         self._chunks.put(b"")
 
-    def _check_exit(self) -> None:
-        """Raise an error with ssh's message if it has failed."""
+    def read_exit(self) -> tuple[int | None, str]:
+        """Wait briefly for ssh to exit; return its exit code, and the end of its errors."""
         with suppress(subprocess.TimeoutExpired):
             self._process.wait(_EXIT_TIMEOUT_S)
-        if not self._process.returncode or self._is_closed:
+        if self._is_closed:
+            return None, ""
+        self._stderr.seek(max(self._stderr.seek(0, os.SEEK_END) - _MAX_STDERR_BYTES, 0))
+        return self._process.returncode, self._stderr.read().decode(errors="replace")
+
+    def _check_exit(self) -> None:
+        """Raise an error with ssh's message if it has failed."""
+        exit_code, stderr = self.read_exit()
+        if not exit_code:
             return
-        self._stderr.seek(max(self._stderr.seek(0, os.SEEK_END) - _MAX_MESSAGE_BYTES, 0))
-        message = " ".join(self._stderr.read().decode(errors="replace").split())
-        if self._process.returncode == _COMMAND_NOT_FOUND:
+        message = " ".join(stderr[-_MAX_MESSAGE_LENGTH:].split())
+        if exit_code == _COMMAND_NOT_FOUND:
             raise RelayNotFound(
                 f"{self._endpoint} has neither docker nor skep in its PATH: {message}"
             )
         if any(failure in message for failure in _LOGIN_FAILURES):
             raise Unauthenticated(f"cannot log in to {self._endpoint}: {message}")
-        raise ConnectionError(message or f"ssh exited with {self._process.returncode}")
+        raise ConnectionError(message or f"ssh exited with {exit_code}")
 
 
 def build_ssh_command(endpoint: Endpoint, relay: str) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import io
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -21,7 +21,11 @@ class DaemonStream:
     """
 
     def __init__(
-        self, endpoint: Endpoint, ssh_relay: str = "docker", timeout_s: float | None = None
+        self,
+        endpoint: Endpoint,
+        ssh_relay: str = "docker",
+        timeout_s: float | None = None,
+        open_transport: Callable[[], Transport] | None = None,
     ) -> None:
         self._endpoint = endpoint
         self._has_received = False
@@ -29,7 +33,11 @@ class DaemonStream:
         """Read buffer size for later responses. Use 1 to avoid reading past the headers."""
         with self._translate_errors():
             connect_timeout_s = min(timeout_s or _CONNECT_TIMEOUT_S, _CONNECT_TIMEOUT_S)
-            self._transport = _open_transport(endpoint, ssh_relay, connect_timeout_s)
+            self._transport = (
+                open_transport()
+                if open_transport
+                else _open_transport(endpoint, ssh_relay, connect_timeout_s)
+            )
         self.set_timeout(timeout_s)
 
     def set_timeout(self, timeout_s: float | None) -> None:
@@ -103,9 +111,9 @@ def suggest_tls_setting(endpoint: Endpoint) -> str:
 
 def _open_transport(endpoint: Endpoint, ssh_relay: str, timeout_s: float) -> Transport:
     if endpoint.scheme == "ssh":
-        from skep.client.connection.ssh import SshTransport  # noqa: PLC0415 - slow to import
+        from skep.client.connection import ssh  # noqa: PLC0415 - slow to import
 
-        return SshTransport(endpoint, ssh_relay)
+        return ssh.SshTransport(endpoint, ssh.build_ssh_command(endpoint, ssh_relay))
     if endpoint.tls is not None:
         from skep.client.connection.tls import TlsTransport  # noqa: PLC0415 - rarely needed
 

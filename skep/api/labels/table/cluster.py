@@ -10,6 +10,7 @@ from skep.api.labels.value_types import SECRET_OR_CONFIG, duration, or_off, text
 
 ACME_SETTINGS: Final = Topic("ACME settings", "gateway.md#https", "skep.acme.")
 JOIN_TOKENS: Final = Topic("join tokens that expire", "swarm.md#join-tokens-that-expire")
+MACHINES: Final = Topic("machines", "machines.md")
 STANDALONE_MANAGERS: Final = Topic("standalone managers", "swarm.md")
 
 # An empty value counts as no label, because `skep cluster label` cannot remove labels.
@@ -84,6 +85,22 @@ JOIN_TOKEN_TTL: Final = Label(
     default="off",
     may_be_empty=True,
     help="How long a join token is valid. It is replaced halfway through this time.",
+)
+SSH_DESTINATION: Final = Label(
+    name="skep.ssh",
+    type=text(
+        "an ssh destination, as [USER@]HOST[:PORT]",
+        r"(?a)(?:ssh://)?(?:\w[\w.@-]*@)?[\w\[][\w.:%\[\]-]*",
+        "destination",
+    ),
+    topic=MACHINES,
+    since="0.4.0",
+    scopes=(LabelScope.NODE,),
+    max_length=400,
+    may_be_empty=True,
+    is_sensitive=True,
+    help="Where `skep node add`, `skep node rm` and `skep cluster upgrade` reach the node's "
+    "machine over ssh.",
 )
 REPLACED_AT: Final = Label(
     name="skep.replaced-at",

@@ -1,0 +1,1 @@
+"""Decisions about machines, without I/O."""

@@ -1,0 +1,47 @@
+"""The record of what Skep's commands have added to a machine."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias
+
+from msgspec import Struct
+
+from skep.client.machines.core.facts import Port
+
+FirewallTool: TypeAlias = Literal["ufw", "firewalld", "nftables", "iptables"]
+
+RECORD_VERSION: Final = 1
+
+
+class FirewallRule(Struct, frozen=True):
+    """A rule that accepts a port from anywhere.
+
+    place:  firewalld's zone; the family, table and chain of nftables; or the program of iptables.
+    """
+
+    tool: FirewallTool
+    port: Port
+    place: str = ""
+
+
+class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Each entry is written before its change is made, so the change may be missing.
+
+    packages:         the packages that the machine lacked, including dependencies.
+    former_packages:  all packages before an installation that has not been seen to end.
+    docker_group:     the users that were added to the group `docker`.
+    files:            the paths of files outside the packages.
+    joining:          the id of the cluster that the machine is being added to, or "new" while it
+                      creates one. It is "" once the command has finished.
+    """
+
+    version: int
+    packages: tuple[str, ...] = ()
+    former_packages: tuple[str, ...] = ()
+    firewall_rules: tuple[FirewallRule, ...] = ()
+    docker_group: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+    joining: str = ""
+
+
+EMPTY_RECORD: Final = Record(version=RECORD_VERSION)
