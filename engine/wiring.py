@@ -83,6 +83,7 @@ from engine.volumes.recovery import adopt_directories
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore
+from engine.wireguard.service import WireGuard
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
 from skep.api.http.app import Api
@@ -118,6 +119,7 @@ class Engine:
     containers: ContainersEnv
     overlay: OverlayEnv
     keeper: HostKeeper
+    wireguard: WireGuard
     build: BuildEnv
     build_server: BuildKitServer
     system: SystemEnv
@@ -244,9 +246,19 @@ async def _create_engine(
         else None,
     )
     server = BuildKitServer(build_env)
+    wireguard = WireGuard(settings)
     keeper = HostKeeper(overlay, ruleset, clock)
     return Engine(
-        containers_env, overlay, keeper, build_env, server, system, records, resources, plugins
+        containers=containers_env,
+        overlay=overlay,
+        keeper=keeper,
+        wireguard=wireguard,
+        build=build_env,
+        build_server=server,
+        system=system,
+        records=records,
+        resources=resources,
+        plugins=plugins,
     )
 
 

@@ -71,6 +71,7 @@ class WireGuardConfig(Struct, frozen=True, kw_only=True):
     Address: str
     Phase: WireGuardPhase = WireGuardPhase.ON
     Port: int = DEFAULT_WIREGUARD_PORT
+    DataPathPort: int = 4789  # the swarm's VXLAN port, which the interface accepts
     RelaySlot: int = 0
     Peers: tuple[WireGuardPeer, ...] = ()
 

@@ -1,0 +1,51 @@
+"""Find the WireGuard programs, and run `wg`. All functions block."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from typing import Final
+
+from skep.api.errors import Internal, Unsupported
+
+SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_TIMEOUT_S: Final = 10
+
+
+class WgFailed(Internal):
+    """`wg` did not finish its command."""
+
+    def __init__(self, command: str, reason: str) -> None:
+        super().__init__(f"wg {command} failed: {reason}")
+
+
+def find_program(name: str) -> str | None:
+    """Return the path of a program, also if the daemon's PATH lacks the system's directories."""
+    return shutil.which(name) or shutil.which(name, path=SYSTEM_PATH)
+
+
+def run_wg(*arguments: str, stdin: str = "") -> str:
+    """Run `wg` and return its output, which may contain the private key and must not be logged.
+
+    Errors:  Unsupported if it is not installed; WgFailed.
+    """
+    program = find_program("wg")
+    if program is None:
+        raise Unsupported("WireGuard needs the program wg: install the package wireguard-tools")
+    try:
+        result = subprocess.run(
+            [program, *arguments],
+            input=stdin,
+            capture_output=True,
+            text=True,
+            env={},
+            timeout=_TIMEOUT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        raise WgFailed(arguments[0], f"no answer in {_TIMEOUT_S} s") from None
+    except OSError as error:
+        raise WgFailed(arguments[0], str(error)) from error
+    if result.returncode:
+        raise WgFailed(arguments[0], result.stderr.strip() or f"exit code {result.returncode}")
+    return result.stdout
