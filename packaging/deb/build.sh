@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Build a Debian package that needs nothing but the distribution's own packages.
 #   build.sh [debian12|debian13|ubuntu24.04] [amd64|arm64]   by default for the system it runs on
+#   SKEP_DIST   the folder for the package, dist/ by default
 # The package has Skep and its Python packages in an environment of their own, /usr/lib/skep.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -39,6 +40,18 @@ trap 'rm -rf "$work"' EXIT
 root=$work/root
 site=$root/usr/lib/skep/lib/python$python/site-packages
 
+describe_revision() { # the commit, and a digest of the changes that the clone has on top of it
+    local commit changes sources=(agent engine manager protos skep packaging constraints.txt)
+    commit=$(git rev-parse HEAD 2>/dev/null) || commit=
+    if [ -n "$commit" ] && [ -z "$(git status --porcelain -- "${sources[@]}")" ]; then
+        echo "${commit:0:7}"
+        return
+    fi
+    changes=$(find "${sources[@]}" \( -name __pycache__ -o -path skep/dashboard/web \) -prune -o \
+        -type f -print0 | LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum)
+    echo "${commit:0:7}+${changes:0:7}"
+}
+
 add_skep() { # as a wheel would install it, without the wheel
     local about=$site/skep_engine-$version.dist-info
     mkdir -p "$about"
@@ -46,7 +59,7 @@ add_skep() { # as a wheel would install it, without the wheel
     tar -c --exclude=skep/dashboard/web skep | tar -x -C "$site"
     find "$site" -name __pycache__ -prune -exec rm -rf {} +
     printf 'Metadata-Version: 2.1\nName: skep-engine\nVersion: %s\n' "$version" >"$about/METADATA"
-    git rev-parse --short=7 HEAD >"$site/skep/process/revision" 2>/dev/null || true
+    echo "$revision" >"$site/skep/process/revision"
 }
 
 add_packages() { # the daemon's pinned dependencies
@@ -108,18 +121,21 @@ add_files() {
 write_control() {
     mkdir -p "$root/DEBIAN"
     sed -e "s/@VERSION@/$version~$target/" -e "s/@ARCHITECTURE@/$architecture/" \
-        -e "s/@PYTHON@/$python/g" -e "s/@NEXT@/$next/" \
+        -e "s/@PYTHON@/$python/g" -e "s/@NEXT@/$next/" -e "s/@REVISION@/$revision/" \
         -e "s/@SIZE@/$(du -sk "$root" | cut -f1)/" packaging/deb/control >"$root/DEBIAN/control"
     echo /etc/skep/daemon.json >"$root/DEBIAN/conffiles"
     install -m 755 packaging/deb/{preinst,postinst,prerm,postrm} "$root/DEBIAN/"
 }
 
 packaging/environment.sh run
+revision=$(describe_revision)
 add_packages
 add_skep
 make_environment
 add_files
 write_control
-mkdir -p dist
-dpkg-deb --root-owner-group -Zzstd -z9 --build "$root" "dist/$name" >/dev/null
-echo "dist/$name"
+dist=${SKEP_DIST:-dist}
+mkdir -p "$dist"
+# The control files stay in gzip, which the client reads on any system.
+dpkg-deb --root-owner-group -Zzstd -z9 --no-uniform-compression --build "$root" "$dist/$name" >/dev/null
+echo "$dist/$name"

@@ -22,12 +22,13 @@ def installed_version() -> str:
 def revision(git_dir: Path = _GIT_DIR) -> str:
     """Return the short hash of the running commit, "" if it is not recorded.
 
+    A package that was built from a clone with changes adds `+` and a digest of its source.
     `git_dir` is a repository's directory, or the `.git` file of a linked worktree.
     """
     git_dir = find_git_dir(git_dir)
     if _read_or_empty(git_dir / "HEAD"):
         return read_head(git_dir)[:7]
-    return (_read_or_empty(_REVISION_FILE) or _read_installed_commit())[:7]
+    return _read_or_empty(_REVISION_FILE) or _read_installed_commit()[:7]
 
 
 def find_git_dir(dot_git: Path) -> Path:
