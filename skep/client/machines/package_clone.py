@@ -1,0 +1,82 @@
+"""Build the Debian package in the clone that `skep` runs from, or was installed from."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tomllib
+from contextlib import suppress
+from importlib.metadata import PackageNotFoundError, distribution
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+from urllib.request import url2pathname
+
+from msgspec import Struct
+
+from skep.api.errors import Internal, Unsupported
+from skep.client.machines.core.package import Platform
+from skep.client.machines.package_files import Package, read_package
+from skep.process.version import DISTRIBUTION
+
+_SCRIPT: Final = "packaging/deb/build.sh"
+_TIMEOUT_S: Final = 1800.0
+_SHOWN_LINES: Final = 10
+
+
+class Clone(Struct, frozen=True):
+    """A folder with Skep's source, and the version that it has now."""
+
+    path: Path
+    version: str
+
+
+def find_clone() -> Clone | None:
+    """Return the clone that this program runs from, or that pip recorded as its source."""
+    for path in (Path(__file__).parents[3], _find_install_source()):
+        if path is not None and (path / _SCRIPT).is_file():
+            with suppress(OSError, ValueError, KeyError):
+                project = tomllib.loads((path / "pyproject.toml").read_text("utf-8"))["project"]
+                if project["name"] == DISTRIBUTION:
+                    return Clone(path, project["version"])
+    return None
+
+
+def _find_install_source() -> Path | None:
+    """Return the local folder that this distribution was installed from (PEP 610)."""
+    with suppress(PackageNotFoundError, ValueError, KeyError):
+        record = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
+        url = urlsplit(record["url"])
+        if url.scheme == "file":
+            return Path(url2pathname(url.path))
+    return None
+
+
+def build_package(clone: Clone, platform: Platform, folder: Path) -> Package:
+    """Build the clone's package into an empty folder. Errors: Unsupported, Internal."""
+    if sys.platform != "linux" or not shutil.which("dpkg-deb"):
+        raise Unsupported(
+            f"only Linux with dpkg-deb can build the package for {platform}: run `make deb` in a "
+            "clone on such a machine, and name the file with --package"
+        )
+    try:
+        result = subprocess.run(
+            [clone.path / _SCRIPT, platform.system, platform.architecture],
+            env={**os.environ, "SKEP_DIST": str(folder)},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=_TIMEOUT_S,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Internal(f"cannot build the package in {clone.path}: {error}") from error
+    lines = result.stdout.decode(errors="replace").splitlines()
+    if result.returncode or not lines:
+        heading = f"the build of the package for {platform} failed in {clone.path}:"
+        raise Internal("\n".join([heading, *lines[-_SHOWN_LINES:]]))
+    # The last line names the file. A clone of an older release writes it into its own dist/.
+    return read_package(clone.path / lines[-1], f"the clone {clone.path}")

@@ -1,0 +1,168 @@
+"""Find Skep's Debian package for a machine. `package_install.py` installs it.
+
+with PackageFinder(args.package, open_nodes) as finder:
+    package = finder.find(get_platform(facts), Build(version, revision))
+    install_package(machine, package, ["wireguard-tools"])
+"""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import Final, Self
+
+from skep.api.errors import InvalidArgument, NotFound, SkepError
+from skep.client.machines.core.facts import Facts
+from skep.client.machines.core.package import (
+    Build,
+    Platform,
+    format_build_command,
+    parse_version,
+    select_package,
+)
+from skep.client.machines.machine import Machine
+from skep.client.machines.package_clone import build_package, find_clone
+from skep.client.machines.package_files import Package, download_package, read_package
+from skep.client.machines.package_install import fetch_package, read_installation
+from skep.client.output.terminal import print_error, print_warning
+from skep.process.version import installed_version
+
+_MAX_PACKAGES_IN_FOLDER: Final = 100
+
+
+def add_package_flag(parser: argparse.ArgumentParser) -> None:
+    """Add --package, whose values `PackageFinder` takes."""
+    parser.add_argument(
+        "--package",
+        action="append",
+        default=[],
+        metavar="FILE",
+        help="Skep's Debian package: a file, a folder, or an https address, which may end with "
+        "#sha256=DIGEST; repeat it for several systems (default: that of a node, or a build in "
+        "the clone that this command was installed from)",
+    )
+
+
+def get_platform(facts: Facts) -> Platform:
+    """Return the platform whose package a machine needs."""
+    return Platform(facts.system, facts.architecture)
+
+
+class PackageFinder:
+    """Finds packages in local files. As a context manager, it deletes its downloads and builds.
+
+    sources:     the values of --package. If there are any, no other source is used.
+    open_nodes:  yields the nodes that may serve their package, the most trusted first.
+    """
+
+    def __init__(
+        self, sources: Sequence[str], open_nodes: Callable[[], Iterable[Machine]] = tuple
+    ) -> None:
+        self._sources = sources
+        self._open_nodes = open_nodes
+        self._folder = ""
+        self._packages: dict[Platform, Package] = {}
+
+    def __enter__(self) -> Self:
+        self._folder = tempfile.mkdtemp(prefix="skep-packages-")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        shutil.rmtree(self._folder, ignore_errors=True)
+
+    def find_newest(self, platform: Platform) -> Package:
+        """Return the package for a new cluster or an upgrade. Errors: SkepError.
+
+        That is the newest version of --package, else the clone as it is now, else a node's package
+        of this program's version.
+        """
+        if self._sources:
+            versions = (package.info.build.version for package in self._named_packages)
+            return self.find(platform, Build(max(versions, key=parse_version)))
+        if clone := find_clone():
+            return self._find_once(platform, lambda: self._build(platform, Build(clone.version)))
+        return self.find(platform, Build(installed_version()))
+
+    def find(self, platform: Platform, wanted: Build) -> Package:
+        """Return a package of this version, if possible of this revision. Errors: SkepError."""
+        return self._find_once(platform, lambda: self._search(platform, wanted))
+
+    def _find_once(self, platform: Platform, search: Callable[[], Package]) -> Package:
+        if platform not in self._packages:
+            self._packages[platform] = search()
+        return self._packages[platform]
+
+    def _search(self, platform: Platform, wanted: Build) -> Package:
+        if self._sources:
+            by_info = {package.info: package for package in self._named_packages}
+            package = by_info[select_package(list(by_info), platform, wanted)]
+        else:
+            package = self._fetch_from_node(platform, wanted) or self._build(platform, wanted)
+        if not package.info.build.matches(wanted):
+            print_warning(f"the cluster runs Skep {wanted}, but the package is {package}")
+        return package
+
+    @cached_property
+    def _named_packages(self) -> list[Package]:
+        return [package for source in self._sources for package in self._read_source(source)]
+
+    def _read_source(self, source: str) -> Iterator[Package]:
+        if "://" in source:
+            yield download_package(source, self._make_folder())
+            return
+        path = Path(source).expanduser()
+        files = sorted(path.glob("skep*.deb")) if source and path.is_dir() else [path]
+        if not 0 < len(files) <= _MAX_PACKAGES_IN_FOLDER:
+            raise InvalidArgument(f"{source} has {len(files)} files skep*.deb: name the package")
+        yield from (read_package(file, str(file)) for file in files)
+
+    def _fetch_from_node(self, platform: Platform, wanted: Build) -> Package | None:
+        for machine in self._list_serving_nodes(platform, wanted):
+            try:
+                package = fetch_package(machine, self._make_folder())
+            except SkepError as error:
+                print_warning(f"cannot take the package from a node: {error.message}")
+                continue
+            if (package.info.platform, package.info.build.version) == (platform, wanted.version):
+                return package
+        return None
+
+    def _list_serving_nodes(self, platform: Platform, wanted: Build) -> Iterator[Machine]:
+        """Yield the nodes with the wanted build, and then those with another revision."""
+        others = []
+        for machine in self._open_nodes():
+            try:
+                info = read_installation(machine).info
+            except SkepError as error:
+                print_warning(f"cannot take the package from a node: {error.message}")
+                continue
+            if info is not None and info.platform == platform:
+                if info.build.matches(wanted):
+                    yield machine
+                elif info.build.version == wanted.version:
+                    others.append(machine)
+        yield from others
+
+    def _build(self, platform: Platform, wanted: Build) -> Package:
+        clone = find_clone()
+        if clone is None or clone.version != wanted.version:
+            reason = (
+                f"the clone {clone.path} has {clone.version}"
+                if clone
+                else "this command was not installed from a clone"
+            )
+            raise NotFound(
+                f"there is no package of Skep {wanted.version} for {platform}: no node has it, and "
+                f"{reason}. Run `{format_build_command(platform)}` in a clone of that version, and "
+                "name the file with --package"
+            )
+        print_error(f"Building the package for {platform} in {clone.path}")
+        return build_package(clone, platform, self._make_folder())
+
+    def _make_folder(self) -> Path:
+        assert self._folder, "use the finder as a context manager"
+        return Path(tempfile.mkdtemp(dir=self._folder))
