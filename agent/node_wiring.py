@@ -120,6 +120,7 @@ def new_node(
         clock,
         list_interfaces,
         lambda: (node.data_path_address, node.state.local),  # the data path may be NATed
+        engine.wireguard,
     )
     health.set_path_source(mtu.list_broken_paths, partial(probe_paths, engine.overlay))
     health.add_problem_source("the MTU", mtu.list_problems)
@@ -136,7 +137,12 @@ def new_node(
     settings = engine.containers.settings
     volumes = create_volumes(engine, clock)
     images = ImageSharing(
-        engine.containers, tracker, certificates, split_host_port(state.listen, 0)[0], clock
+        engine.containers,
+        tracker,
+        certificates,
+        split_host_port(state.listen, 0)[0],
+        engine.overlay.state,
+        clock,
     )
     health.add_problem_source("the port for peers", images.server.list_problems)
     data = DataEnv(engine.containers)

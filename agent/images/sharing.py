@@ -18,6 +18,7 @@ from agent.ports.dispatcher import DispatcherClient
 from engine.access.tasks import select_task_images
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
+from engine.overlay.state import OverlayState
 from skep.api.types.cluster_images import ImageGrant
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
@@ -32,11 +33,13 @@ class ImageSharing:
         tracker: TrackerClient,
         certificates: Certificates,
         listen_host: str,
+        overlays: OverlayState,
         clock: Clock,
     ) -> None:
         self._containers = containers
         self._tracker = tracker
         self._listen_host = listen_host
+        self._overlays = overlays
         pulls = SharedPulls()
         self.server = PeerServer(certificates)
         image_server = ImageServer(self.server, self._select_images, pulls)
@@ -55,6 +58,9 @@ class ImageSharing:
         """Serve the peers and keep images until cancelled. Start this before the first session."""
         async with asyncio.TaskGroup() as group:
             if port := self._containers.settings.current.image_peer_port:
+                group.create_task(
+                    self._follow_addressing()
+                )  # first, so that it chooses the sockets
                 group.create_task(self.server.run(self._listen_host, port))
             group.create_task(self._keeper.run())
 
@@ -70,6 +76,11 @@ class ImageSharing:
                 )
         finally:
             store.observer = None
+
+    async def _follow_addressing(self) -> None:
+        while True:
+            self.server.set_addressing(self._overlays.addressing)
+            await self._overlays.addressing_changed.wait()
 
     def _select_images(self, grant: ImageGrant) -> ImagesEnv:
         return select_task_images(self._containers, grant.Owner, grant.Confinement)

@@ -25,6 +25,7 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.path_mtu import get_inner_mtu, get_route_mtu, set_link_mtu
 from engine.overlay.record import has_explicit_mtu
 from engine.paths.report import list_broken_paths
+from engine.wireguard.service import WireGuard
 from skep.api.errors import SkepError
 from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
 from skep.process.clock import Clock
@@ -44,6 +45,7 @@ class MtuTracker:
     """Lowers the MTU of overlay networks at once, and raises it after a hold time.
 
     get_addresses:  returns the candidate tunnel endpoint addresses, most likely first.
+    wireguard:      its MTU, which also allows for relays, replaces that of the node's interface.
     measured_bytes: the MTU that this node measured and reports to the leader; 0 if at least 1500.
     """
 
@@ -53,11 +55,13 @@ class MtuTracker:
         clock: Clock,
         list_interfaces: Callable[[], Awaitable[list[Interface]]],
         get_addresses: Callable[[], Sequence[str]],
+        wireguard: WireGuard,
     ) -> None:
         self._env = env
         self._clock = clock
         self._list_interfaces = list_interfaces
         self._get_addresses = get_addresses
+        self._wireguard = wireguard
         self._interfaces: Sequence[Interface] = ()
         self._cluster_mtu = 0
         self._seen_s: dict[int, float] = {}  # when each MTU was last observed
@@ -76,13 +80,15 @@ class MtuTracker:
     async def run(self) -> Never:
         """Track the link MTU until cancelled."""
         while True:
-            inputs = self._cluster_mtu, list_broken_paths(self._env)
+            inputs = self._list_inputs()
             await self.update()
-            if inputs == (self._cluster_mtu, list_broken_paths(self._env)):
+            if inputs == self._list_inputs():
                 await wait_first(
                     self._clock.sleep(_POLL_INTERVAL_S),
                     self._changed.wait(),
                     self._env.state.broken_paths_changed.wait(),
+                    self._env.state.addressing_changed.wait(),
+                    self._wireguard.changed.wait(),
                 )
 
     async def update(self) -> None:
@@ -92,7 +98,7 @@ class MtuTracker:
         except SkepError as error:
             log.warning("overlay.interfaces_not_read", error=error.message)
         state = self._env.state
-        state.wireguard_mtu = self._find_interface_mtu([state.addressing.address])
+        state.wireguard_mtu = self._wireguard.mtu
         self.measured_bytes = self._measure()
         now_s = self._clock.now_s()
         self._seen_s |= dict.fromkeys({self.measured_bytes, self._cluster_mtu} - {0}, now_s)
@@ -133,25 +139,22 @@ class MtuTracker:
             )
         ]
 
-    def _measure(self) -> int:
-        # WireGuard's interface counts as soon as it exists, so that the routes are narrow enough
-        # before traffic moves there.
-        interface_mtu = self._env.state.wireguard_mtu or self._find_interface_mtu(
-            self._get_addresses()
-        )
-        probed_mtus = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
-        smallest = min([interface_mtu or _ETHERNET_MTU, *probed_mtus])
-        return max(smallest, MIN_LINK_MTU) if smallest < _ETHERNET_MTU else 0
+    def _list_inputs(self) -> tuple[object, ...]:
+        phase = self._env.state.addressing.phase
+        return self._cluster_mtu, list_broken_paths(self._env), phase, self._wireguard.mtu
 
-    def _find_interface_mtu(self, addresses: Iterable[str]) -> int:
-        """Return the MTU of the interface with the first address that any has; 0 if none has."""
-        mtus = (
+    def _measure(self) -> int:
+        interface_mtus = (
             interface.mtu
-            for address in addresses
+            for address in self._get_addresses()
             for interface in self._interfaces
             if address in map(str, interface.addresses)
         )
-        return next(mtus, 0)
+        # WireGuard counts as soon as it is up, so that the routes fit before traffic moves there.
+        interface_mtu = self._wireguard.mtu or next(interface_mtus, _ETHERNET_MTU)
+        probed_mtus = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
+        smallest = min([interface_mtu, *probed_mtus])
+        return max(smallest, MIN_LINK_MTU) if smallest < _ETHERNET_MTU else 0
 
     def _fits_path_mtu(self, network_id: str, path: BrokenPath) -> bool:
         network = self._env.store.find(network_id)

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from agent.core.addresses import join_host_port
 from skep.api.errors import Unavailable
+from skep.api.types.wireguard import is_wireguard_address
 from skep.pki.channels import Credentials
 from skep.pki.peer_tls import build_peer_client_context, get_server_fingerprint
 from skep.transport.connection import describe_os_error
@@ -42,7 +43,11 @@ class PeerUnreachable(PeerFailed):
 
     def __init__(self, peer: Peer, reason: str) -> None:
         advice = f"check that its daemon runs, and that TCP port {peer.port} is open between nodes"
-        super().__init__(peer, f"{reason} at {peer.host}: {advice}")
+        location = f"at {peer.host}"
+        if is_wireguard_address(peer.host):
+            advice = "check that its daemon runs, and see `skep wireguard status`"
+            location = "inside WireGuard"
+        super().__init__(peer, f"{reason} {location}: {advice}")
 
 
 class PeerDialer:

@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import secrets
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
-from functools import partial
-from typing import Final
+from typing import Final, Never
 
 import structlog
 from msgspec import Struct
 
+from agent.peers.listeners import PeerListeners
 from agent.peers.wire import decode_message, read_frame
 from agent.ports.certificates import Certificates
+from engine.core.overlay.addressing import TunnelAddressing
 from skep.api.errors import SkepError
 from skep.api.types.cluster_images import PeerEndpoint
 from skep.api.types.node_health import NodeProblem
 from skep.pki.peer_tls import ServerIdentity, get_client_node_id
-from skep.process.tasks import cancel
+from skep.process.tasks import cancel, wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -58,6 +59,8 @@ class PeerServer:
         self._services: dict[str, Callable[[PeerCall], Awaitable[None]]] = {}
         self._connections: set[asyncio.Task[None]] = set()
         self._error = ""
+        self._addressing = TunnelAddressing()
+        self._addressing_changed = asyncio.Event()
 
     def add_service(self, name: str, serve: Callable[[PeerCall], Awaitable[None]]) -> None:
         """Pass the connections whose first message has this `service` to a function."""
@@ -72,40 +75,53 @@ class PeerServer:
             else []
         )
 
+    def set_addressing(self, addressing: TunnelAddressing) -> None:
+        """Listen outside WireGuard, inside it, or both, as the phase says."""
+        old, self._addressing = self._addressing, addressing
+        if (old.phase, old.address) != (addressing.phase, addressing.address):
+            self._addressing_changed.set()
+
     async def run(self, host: str, port: int) -> None:
         """Serve until cancelled. `endpoint` is set before the first suspension."""
         try:
-            listener = _listen(host, port)
-        except OSError as error:
-            self._error = f"listen on {host}: {error.strerror}"
-            log.warning("peers.not_served", error=self._error)
-            return
-        self.endpoint = PeerEndpoint(
-            Port=listener.getsockname()[1],
-            Fingerprint=self._identity.fingerprint,
-            TicketKey=self.ticket_key,
-        )
-        try:
-            while True:
-                await self._accept_until_roots_change(listener)
+            with closing(PeerListeners(host, port)) as listeners:
+                while True:
+                    self._addressing_changed.clear()
+                    sockets = self._open(listeners)
+                    await wait_first(self._accept(sockets), self._addressing_changed.wait())
         finally:
-            listener.close()
             await cancel(*self._connections)
 
-    async def _accept_until_roots_change(self, listener: socket.socket) -> None:
+    def _open(self, listeners: PeerListeners) -> list[socket.socket]:
+        self._error = listeners.update(self._addressing)
+        if self._error:
+            log.warning("peers.not_served", error=self._error)
+        if listeners.sockets:
+            self.endpoint = PeerEndpoint(
+                Port=listeners.port,
+                Fingerprint=self._identity.fingerprint,
+                TicketKey=self.ticket_key,
+            )
+        return listeners.sockets
+
+    async def _accept(self, sockets: Sequence[socket.socket]) -> Never:
+        while True:
+            await self._accept_until_roots_change(sockets)
+
+    async def _accept_until_roots_change(self, sockets: Sequence[socket.socket]) -> None:
         while (credentials := self._certificates.credentials) is None:
             await self._certificates.changed()
-        server = await asyncio.start_server(
-            self._on_connection,
-            sock=listener.dup(),
-            ssl=self._identity.build_context(credentials.roots),
-            ssl_handshake_timeout=_REQUEST_TIMEOUT_S,
-        )
-        try:
+        with ExitStack() as servers:
+            for listener in sockets:
+                server = await asyncio.start_server(
+                    self._on_connection,
+                    sock=servers.enter_context(listener.dup()),
+                    ssl=self._identity.build_context(credentials.roots),
+                    ssl_handshake_timeout=_REQUEST_TIMEOUT_S,
+                )
+                servers.callback(server.close)
             while (new := self._certificates.credentials) and new.roots == credentials.roots:
                 await self._certificates.changed()
-        finally:
-            server.close()
 
     def _on_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(self._connections) >= _MAX_CONNECTIONS:
@@ -130,20 +146,3 @@ class PeerServer:
             log.info("peers.connection_ended", error=str(error) or type(error).__name__)
         finally:
             writer.transport.abort()
-
-
-def _listen(host: str, port: int) -> socket.socket:
-    """Open the port, or any free port if another program has it. Errors: OSError."""
-    is_wildcard = host in ("", "0.0.0.0", "::")  # noqa: S104 - peers may use any address
-    is_dual_stack = is_wildcard and socket.has_dualstack_ipv6()
-    family = socket.AF_INET6 if is_dual_stack or ":" in host else socket.AF_INET
-    host = "" if is_wildcard else host
-    create = partial(socket.create_server, family=family, dualstack_ipv6=is_dual_stack)
-    try:
-        return create((host, port))
-    except OSError as error:
-        if error.errno != errno.EADDRINUSE:
-            raise
-    listener = create((host, 0))
-    log.warning("peers.port_taken", port=port, used_port=listener.getsockname()[1])
-    return listener

@@ -218,7 +218,8 @@ class OverlayState:
         # The path MTU between nodes; 0 if no limit applies.
         self.link_mtu = 0
         self.addressing = TunnelAddressing()
-        # The MTU of the WireGuard interface; 0 without one.
+        self.addressing_changed = Notifier()
+        # The largest packet that fits WireGuard's paths to all peers; 0 while it is off.
         self.wireguard_mtu = 0
         self.encryption = EncryptionState()
         self.balancers: dict[str, BalancerTable] = {}

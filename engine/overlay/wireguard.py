@@ -39,6 +39,7 @@ async def set_addressing(env: OverlayEnv, addressing: TunnelAddressing) -> None:
         if addressing.phase is not state.addressing.phase:
             log.info("overlay.wireguard_phase_changed", phase=addressing.phase.value)
         state.addressing = addressing
+        state.addressing_changed.notify()
         for network in list_overlay_networks(env):
             try:
                 async with state.lock(network.id):

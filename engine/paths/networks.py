@@ -129,10 +129,10 @@ class ProbedNetworks:
 
 def _get_probe_mtu(env: OverlayEnv, record: NetworkRecord) -> int:
     """Return the size of a network's large probes. Larger ones would not fit into WireGuard."""
-    addressing, interface_mtu = env.state.addressing, env.state.wireguard_mtu
-    if not addressing.phase.carries_traffic or not interface_mtu:
+    addressing, wireguard_mtu = env.state.addressing, env.state.wireguard_mtu
+    if not addressing.phase.carries_traffic or not wireguard_mtu:
         return record.mtu
-    return min(record.mtu, get_inner_mtu(env, record, interface_mtu))
+    return min(record.mtu, get_inner_mtu(env, record, wireguard_mtu))
 
 
 def _has_tunnels_to_peers(state: NetworkState) -> bool:

@@ -19,6 +19,7 @@ from manager.state.core.query import View
 from manager.state.queries.local_images import explain_absence, is_reachable
 from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name, is_live
+from manager.state.queries.peer_address import get_peer_address
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Forbidden
@@ -165,6 +166,8 @@ class ImageTracker:
         node = view.nodes.get(node_id)
         if node is None or not is_reachable(node):
             return f"{get_node_name(view, node_id)} is down"
+        if not get_peer_address(view, node):
+            return f"{node.display_name} has no WireGuard address yet"
         if node_id not in self.inventory.endpoints:
             return f"{node.display_name} has its image-peer-port turned off"
         return ""
@@ -174,7 +177,7 @@ class ImageTracker:
         return ImagePeer(
             NodeID=source,
             Name=node.display_name,
-            Host=node.status.Addr,
+            Host=get_peer_address(view, node),
             Port=endpoint.Port,
             Fingerprint=endpoint.Fingerprint,
             Ticket=sign_ticket(endpoint.TicketKey, node_id, grant),

@@ -16,6 +16,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.peer_address import get_peer_address
 from skep.api.types.volume_steps import (
     CopyResult,
     CopyVolumes,
@@ -119,7 +120,7 @@ async def _copy(run: OperationRun, *, is_final: bool) -> list[VolumeDefinition]:
     copy_step = CopyVolumes(
         OperationID=run.id,
         Offer=replace(offer, Volumes=definitions),
-        PeerHost=source.status.Addr,
+        PeerHost=get_peer_address(run.view(), source),
         PeerName=source.display_name,
         IsFinal=is_final,
     )

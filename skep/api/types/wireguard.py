@@ -18,8 +18,11 @@ WIREGUARD_NODE_SUBNET: Final = IPv4Network("251.0.0.0/16")
 
 
 def is_wireguard_address(address: str) -> bool:
-    """Return whether an IP address, without a prefix length, is inside WireGuard."""
-    return ip_address(address) in WIREGUARD_BLOCK
+    """Return whether a host is an IP address inside WireGuard."""
+    try:
+        return ip_address(address) in WIREGUARD_BLOCK
+    except ValueError:
+        return False
 
 
 class WireGuardPhase(StrEnum):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from ipaddress import ip_address
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +16,7 @@ from engine.overlay.networks import put_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
 from skep.api.types.node_health import BrokenPath, PathFault
+from skep.process.notifier import Notifier
 from tests.fakes.clock import FakeClock
 from tests.fakes.node import Daemon, Machine
 from tests.unit.engine.overlay.test_update import COMPLETE_UPDATE, VNIS, ingress_network
@@ -31,7 +33,10 @@ class MtuHarness:
         self.env = self.daemon.overlay
         self.clock = FakeClock()
         self.interface_mtu = 1500
-        self.follower = MtuTracker(self.env, self.clock, self._list_interfaces, lambda: [ADDRESS])
+        self.wireguard = SimpleNamespace(mtu=0, changed=Notifier())
+        self.follower = MtuTracker(
+            self.env, self.clock, self._list_interfaces, lambda: [ADDRESS], self.wireguard
+        )
 
     async def open_ingress(self, **options: str) -> None:
         network = ingress_network(**{VNIS: "4097"}, **options)
@@ -79,6 +84,15 @@ async def test_new_sandbox_fits_the_interface(
     await node.open_ingress()
 
     assert node.route_mtus == expected
+
+
+async def test_routes_fit_wireguard_before_traffic_moves_there(node: MtuHarness) -> None:
+    await node.open_ingress()
+    node.interface_mtu, node.wireguard.mtu = 1400, 1340
+
+    await node.follower.update()
+
+    assert (node.route_mtus, node.follower.measured_bytes) == ({4: 1290, 6: 1290}, 1340)
 
 
 async def test_probed_limit_is_applied_shared_and_no_finding(node: MtuHarness) -> None:
