@@ -58,10 +58,10 @@ async def ask_source_address(address: str, token: str) -> SourceAddress:
         ):
             with translate_rpc_errors():
                 stub = AnyStub(channel, "skep.v1.CA")
-                response = await stub.GetSourceAddress(GetSourceAddressRequest())
+                response = await stub.GetSourceAddress(GetSourceAddressRequest(token=token))
     except TimeoutError as error:
         raise Unavailable(f"{address} does not answer") from error
-    return SourceAddress(response.source, tuple(response.direct_addresses))
+    return SourceAddress(response.source, tuple(response.direct_addresses), response.wireguard_port)
 
 
 async def _issue(

@@ -90,11 +90,14 @@ class Certificates(Protocol):
 class SourceAddress:
     """The source address of a connection, as seen by a manager.
 
-    direct_addresses:  the manager's addresses (host:port) at which nodes and tunnels reach it.
+    direct_addresses:  the manager's addresses (host:port) at which nodes and tunnels reach it;
+                       empty if the caller may be behind NAT.
+    wireguard_port:    0 while WireGuard is off.
     """
 
     source: str
     direct_addresses: tuple[str, ...] = ()
+    wireguard_port: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ import structlog
 from agent.core.address_change import find_sources
 from agent.core.addresses import choose_addresses, parse_remote_address, split_host_port
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
+from agent.ports.certificates import SourceAddress
 from agent.ports.manager import ManagerArguments
 from agent.swarm.bootstrap import JoinSwarm
 from agent.swarm.env import SwarmEnv
@@ -94,13 +95,21 @@ def _validate(request: SwarmJoinRequest) -> None:
 class BehindNat(InvalidArgument):
     """The source address that the managers see is not one of this machine's addresses."""
 
-    def __init__(self, advertise_address: str, nat_address: str) -> None:
+    def __init__(self, advertise_address: str, seen: SourceAddress) -> None:
+        problem = f"overlay networks would not work at its own address {advertise_address}"
+        ports = "the tunnels' port (4789/udp) to this machine, and for a manager also 2377/tcp"
+        alternative = "A worker needs neither after `skep wireguard enable` on a manager"
+        if seen.wireguard_port:
+            problem = f"other nodes would not reach a manager at {advertise_address}"
+            ports = f"2377/tcp and {seen.wireguard_port}/udp to this machine"
+            alternative = (
+                "A worker needs neither: `docker swarm join-token worker` prints its command"
+            )
         super().__init__(
-            f"this machine is behind NAT: the manager sees it as {nat_address}, so overlay "
-            f"networks would not work at its own address {advertise_address}. Join with "
-            f"--advertise-addr {nat_address} and let the router forward the tunnels' port "
-            "(4789/udp) to this machine, and for a manager also 2377/tcp. If the other nodes do "
-            f"reach it at {advertise_address}, give the flag that address instead"
+            f"this machine is behind NAT: the manager sees it as {seen.source}, so {problem}. Join "
+            f"with --advertise-addr {seen.source} and let the router forward {ports}. "
+            f"{alternative}. If the other nodes do reach it at {advertise_address}, give the flag "
+            "that address instead"
         )
 
 
@@ -117,28 +126,27 @@ async def check_not_behind_nat(
     local_addresses = await env.list_addresses()
     for remote in remotes:
         try:
-            nat_address = await _find_nat_address(env, remote, token, local_addresses)
+            translated = await _find_nat_address(env, remote, token, local_addresses)
         except SkepError as error:
             log.debug("swarm.nat_not_checked", manager=remote, error=error.message)
             continue
-        if nat_address:
-            raise BehindNat(advertise_address, nat_address)
+        if translated is not None:
+            raise BehindNat(advertise_address, translated)
         return
 
 
 async def _find_nat_address(
     env: SwarmEnv, remote: str, token: str, local_addresses: Collection[str]
-) -> str:
-    """Return this node's translated address if all direct paths to a manager use NAT, or ""."""
+) -> SourceAddress | None:
+    """Return this node's translated address if all direct paths to a manager use NAT."""
     first_response = await env.ask_source_address(remote, token)
     if first_response.source in local_addresses:
-        return ""
-    nat_address = ""
+        return None
+    response = None
     for address in first_response.direct_addresses:
         response = (
             first_response if address == remote else await env.ask_source_address(address, token)
         )
         if response.source in local_addresses:
-            return ""
-        nat_address = response.source
-    return nat_address
+            return None
+    return response

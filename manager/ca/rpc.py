@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from manager.ca.core.tokens import verify_join_token
 from manager.ca.issue import (
     CaEnv,
     NodeCertificateChain,
@@ -33,8 +34,10 @@ from protos.skep.v1.ca_pb2 import (
 )
 from skep.api.compatibility import JOINS_BEHIND_NAT
 from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
 from skep.api.swarm_errors import InvalidJoinToken, NoLeader
-from skep.api.types.nodes import has_engine
+from skep.api.types.nodes import NodeRole, has_engine
+from skep.api.types.wireguard import WireGuardPhase
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.tokens import format_unlock_key
 from skep.pki.trust import JOINING_IDENTITY
@@ -72,11 +75,21 @@ class CAService:
     async def GetSourceAddress(
         self, request: GetSourceAddressRequest, context: ServerCall
     ) -> GetSourceAddressResponse:
-        """Return the caller's source address, and this manager's direct addresses."""
+        """Return the caller's source address, and this manager's direct addresses.
+
+        Errors:  InvalidJoinToken.
+        """
         response = GetSourceAddressResponse(source=context.connection.peer_host)
         view = self._env.store.view()
         if is_change_disabled(view, JOINS_BEHIND_NAT):
             return response  # omit the direct addresses, which disables the caller's NAT check
+        cluster = get_cluster(view.clusters)
+        labels = cluster.spec.Labels
+        if WIREGUARD.read(labels) and cluster.wireguard.phase is not WireGuardPhase.OFF:
+            response.wireguard_port = WIREGUARD_PORT.read(labels)
+            now_ns = self._env.store.now_ns()
+            if verify_join_token(request.token, cluster.root, now_ns) is NodeRole.WORKER:
+                return response  # a worker only dials out
         node = view.nodes.get(self._env.node_id)
         if node is not None and node.manager is not None and has_engine(node.description):
             addresses = [node.manager.address]

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17protos/skep/v1/ca.proto\x12\x07skep.v1\"?\n\nOnBehalfOf\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\"\x1b\n\x19GetRootCertificateRequest\"+\n\x1aGetRootCertificateResponse\x12\r\n\x05roots\x18\x01 \x01(\x0c\"\x19\n\x17GetSourceAddressRequest\"D\n\x18GetSourceAddressResponse\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x18\n\x10\x64irect_addresses\x18\x02 \x03(\t\"\x86\x01\n\x1bIssueNodeCertificateRequest\x12\x17\n\x0fsigning_request\x18\x01 \x01(\x0c\x12\r\n\x05token\x18\x02 \x01(\t\x12\x14\n\x0c\x61vailability\x18\x03 \x01(\t\x12)\n\x0con_behalf_of\x18\x04 \x01(\x0b\x32\x13.skep.v1.OnBehalfOf\"[\n\x1cIssueNodeCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05\x63hain\x18\x03 \x01(\x0c\x12\r\n\x05roots\x18\x04 \x01(\x0c\"H\n\x1cNodeCertificateStatusRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x17\n\x0fsigning_request\x18\x02 \x01(\x0c\"c\n\x1dNodeCertificateStatusResponse\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\r\n\x05\x63hain\x18\x02 \x01(\x0c\x12\r\n\x05roots\x18\x03 \x01(\x0c\x12\x16\n\x0erenewal_wanted\x18\x04 \x01(\x08\"\x15\n\x13GetUnlockKeyRequest\"*\n\x14GetUnlockKeyResponse\x12\x12\n\nunlock_key\x18\x01 \x01(\t\"+\n\x15\x41\x64optUnlockKeyRequest\x12\x12\n\nkek_digest\x18\x01 \x01(\t\"\x18\n\x16\x41\x64optUnlockKeyResponse2\xa9\x04\n\x02\x43\x41\x12]\n\x12GetRootCertificate\x12\".skep.v1.GetRootCertificateRequest\x1a#.skep.v1.GetRootCertificateResponse\x12W\n\x10GetSourceAddress\x12 .skep.v1.GetSourceAddressRequest\x1a!.skep.v1.GetSourceAddressResponse\x12\x63\n\x14IssueNodeCertificate\x12$.skep.v1.IssueNodeCertificateRequest\x1a%.skep.v1.IssueNodeCertificateResponse\x12\x66\n\x15NodeCertificateStatus\x12%.skep.v1.NodeCertificateStatusRequest\x1a&.skep.v1.NodeCertificateStatusResponse\x12K\n\x0cGetUnlockKey\x12\x1c.skep.v1.GetUnlockKeyRequest\x1a\x1d.skep.v1.GetUnlockKeyResponse\x12Q\n\x0e\x41\x64optUnlockKey\x12\x1e.skep.v1.AdoptUnlockKeyRequest\x1a\x1f.skep.v1.AdoptUnlockKeyResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17protos/skep/v1/ca.proto\x12\x07skep.v1\"?\n\nOnBehalfOf\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\"\x1b\n\x19GetRootCertificateRequest\"+\n\x1aGetRootCertificateResponse\x12\r\n\x05roots\x18\x01 \x01(\x0c\"(\n\x17GetSourceAddressRequest\x12\r\n\x05token\x18\x01 \x01(\t\"\\\n\x18GetSourceAddressResponse\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x18\n\x10\x64irect_addresses\x18\x02 \x03(\t\x12\x16\n\x0ewireguard_port\x18\x03 \x01(\r\"\x86\x01\n\x1bIssueNodeCertificateRequest\x12\x17\n\x0fsigning_request\x18\x01 \x01(\x0c\x12\r\n\x05token\x18\x02 \x01(\t\x12\x14\n\x0c\x61vailability\x18\x03 \x01(\t\x12)\n\x0con_behalf_of\x18\x04 \x01(\x0b\x32\x13.skep.v1.OnBehalfOf\"[\n\x1cIssueNodeCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05\x63hain\x18\x03 \x01(\x0c\x12\r\n\x05roots\x18\x04 \x01(\x0c\"H\n\x1cNodeCertificateStatusRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x17\n\x0fsigning_request\x18\x02 \x01(\x0c\"c\n\x1dNodeCertificateStatusResponse\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\r\n\x05\x63hain\x18\x02 \x01(\x0c\x12\r\n\x05roots\x18\x03 \x01(\x0c\x12\x16\n\x0erenewal_wanted\x18\x04 \x01(\x08\"\x15\n\x13GetUnlockKeyRequest\"*\n\x14GetUnlockKeyResponse\x12\x12\n\nunlock_key\x18\x01 \x01(\t\"+\n\x15\x41\x64optUnlockKeyRequest\x12\x12\n\nkek_digest\x18\x01 \x01(\t\"\x18\n\x16\x41\x64optUnlockKeyResponse2\xa9\x04\n\x02\x43\x41\x12]\n\x12GetRootCertificate\x12\".skep.v1.GetRootCertificateRequest\x1a#.skep.v1.GetRootCertificateResponse\x12W\n\x10GetSourceAddress\x12 .skep.v1.GetSourceAddressRequest\x1a!.skep.v1.GetSourceAddressResponse\x12\x63\n\x14IssueNodeCertificate\x12$.skep.v1.IssueNodeCertificateRequest\x1a%.skep.v1.IssueNodeCertificateResponse\x12\x66\n\x15NodeCertificateStatus\x12%.skep.v1.NodeCertificateStatusRequest\x1a&.skep.v1.NodeCertificateStatusResponse\x12K\n\x0cGetUnlockKey\x12\x1c.skep.v1.GetUnlockKeyRequest\x1a\x1d.skep.v1.GetUnlockKeyResponse\x12Q\n\x0e\x41\x64optUnlockKey\x12\x1e.skep.v1.AdoptUnlockKeyRequest\x1a\x1f.skep.v1.AdoptUnlockKeyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,25 +38,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETROOTCERTIFICATERESPONSE']._serialized_start=130
   _globals['_GETROOTCERTIFICATERESPONSE']._serialized_end=173
   _globals['_GETSOURCEADDRESSREQUEST']._serialized_start=175
-  _globals['_GETSOURCEADDRESSREQUEST']._serialized_end=200
-  _globals['_GETSOURCEADDRESSRESPONSE']._serialized_start=202
-  _globals['_GETSOURCEADDRESSRESPONSE']._serialized_end=270
-  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_start=273
-  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_end=407
-  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_start=409
-  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_end=500
-  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_start=502
-  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_end=574
-  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_start=576
-  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_end=675
-  _globals['_GETUNLOCKKEYREQUEST']._serialized_start=677
-  _globals['_GETUNLOCKKEYREQUEST']._serialized_end=698
-  _globals['_GETUNLOCKKEYRESPONSE']._serialized_start=700
-  _globals['_GETUNLOCKKEYRESPONSE']._serialized_end=742
-  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_start=744
-  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_end=787
-  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_start=789
-  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_end=813
-  _globals['_CA']._serialized_start=816
-  _globals['_CA']._serialized_end=1369
+  _globals['_GETSOURCEADDRESSREQUEST']._serialized_end=215
+  _globals['_GETSOURCEADDRESSRESPONSE']._serialized_start=217
+  _globals['_GETSOURCEADDRESSRESPONSE']._serialized_end=309
+  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_start=312
+  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_end=446
+  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_start=448
+  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_end=539
+  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_start=541
+  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_end=613
+  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_start=615
+  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_end=714
+  _globals['_GETUNLOCKKEYREQUEST']._serialized_start=716
+  _globals['_GETUNLOCKKEYREQUEST']._serialized_end=737
+  _globals['_GETUNLOCKKEYRESPONSE']._serialized_start=739
+  _globals['_GETUNLOCKKEYRESPONSE']._serialized_end=781
+  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_start=783
+  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_end=826
+  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_start=828
+  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_end=852
+  _globals['_CA']._serialized_start=855
+  _globals['_CA']._serialized_end=1408
 # @@protoc_insertion_point(module_scope)

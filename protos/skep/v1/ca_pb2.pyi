@@ -27,16 +27,20 @@ class GetRootCertificateResponse(_message.Message):
     def __init__(self, roots: _Optional[bytes] = ...) -> None: ...
 
 class GetSourceAddressRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("token",)
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    token: str
+    def __init__(self, token: _Optional[str] = ...) -> None: ...
 
 class GetSourceAddressResponse(_message.Message):
-    __slots__ = ("source", "direct_addresses")
+    __slots__ = ("source", "direct_addresses", "wireguard_port")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     DIRECT_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    WIREGUARD_PORT_FIELD_NUMBER: _ClassVar[int]
     source: str
     direct_addresses: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, source: _Optional[str] = ..., direct_addresses: _Optional[_Iterable[str]] = ...) -> None: ...
+    wireguard_port: int
+    def __init__(self, source: _Optional[str] = ..., direct_addresses: _Optional[_Iterable[str]] = ..., wireguard_port: _Optional[int] = ...) -> None: ...
 
 class IssueNodeCertificateRequest(_message.Message):
     __slots__ = ("signing_request", "token", "availability", "on_behalf_of")

@@ -34,6 +34,16 @@ async def test_refusal_names_the_flag_and_leaves_nothing(harness: SwarmHarness) 
     assert harness.certificates.requests == []
 
 
+@pytest.mark.parametrize(
+    ("port", "advice"), [(0, "skep wireguard enable"), (51820, "forward 2377/tcp and 51820/udp")]
+)
+async def test_refusal_says_what_wireguard_changes(harness: SwarmHarness, port, advice) -> None:
+    harness.seen_by[REMOTE] = SourceAddress(PUBLIC, (REMOTE,), wireguard_port=port)
+
+    with pytest.raises(BehindNat, match=advice):
+        await join(harness.env, JOIN)
+
+
 async def test_named_flag_is_enough_for_a_machine_with_two_addresses(harness: SwarmHarness) -> None:
     await join(harness.env, replace(JOIN, AdvertiseAddr=PUBLIC))
 
