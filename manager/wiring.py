@@ -169,6 +169,7 @@ def _wire(
     leader = CurrentLeaderServices(leader_env)
     env = _create_app_env(core, leader, issuer, autolock, image_verifier)
     app = _create_app(core, env, manager_env, tunnels, access)
+    app.state.is_node_running = leader.is_node_running
     app.state.task_index_cache = indexes
     return ManagerComponents(
         options=options,
@@ -309,7 +310,6 @@ def _create_app(
     app.state.audit = access.recorder
     app.state.manager_client = core.client
     app.state.open_stream = tunnels.open
-    app.state.is_host_up = is_host_up
     app.state.manager_env = manager_env
     app.state.events_env = EventsEnv(
         core.store, core.consensus.read_barrier, tunnels.open, core.clock

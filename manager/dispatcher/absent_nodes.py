@@ -17,6 +17,8 @@ from manager.dispatcher.core.reachability import (
 )
 from manager.health.core.reports import HealthReports
 from manager.overload.core.lag import LagMeter
+from manager.state.objects.node import Node
+from manager.state.queries.peer_address import get_peer_address
 from manager.state.replicated_store import ReplicatedStore
 
 _PROBE_INTERVAL_S: Final = 1.0
@@ -93,10 +95,23 @@ class AbsentNodes:
             if absence.is_withdrawal_due(now_s, has_older_nodes=self._has_nodes_without_probes)
         ]
 
+    async def is_still_running(self, node: Node) -> bool:
+        """Return whether a down node's host answers now, or its peers prove that it runs."""
+        if await self._probe_host(node):
+            return True
+        absence = self._absences.get(node.id)
+        return absence is not None and absence.is_confirmed_by_peers(self._now_s())
+
+    async def _probe_host(self, node: Node) -> bool:
+        # Inside WireGuard, the probe passes routers and firewalls, and cannot reach another machine
+        # that has the node's private address.
+        address = get_peer_address(self._store.view(), node)
+        return bool(address) and await self._is_host_up(address)
+
     async def _probe(self, node_id: str, absence: AbsenceEvidence) -> None:
         node = self._store.view().nodes.get(node_id)
         try:
-            is_host_up = node is not None and await self._is_host_up(node.status.Addr)
+            is_host_up = node is not None and await self._probe_host(node)
         finally:
             self._probing_ids.discard(node_id)
         # Ignore a failed probe while this manager is lagging: it may have missed the reply.

@@ -263,6 +263,10 @@ class AgentSessions:
         self._detector.forget(node_id)
         self._end_streams(node_id)
 
+    async def is_still_running(self, node: Node) -> bool:
+        """Return whether a down node's machine is known to run."""
+        return await self._detector.is_still_running(node)
+
     def has(self, node_id: str) -> bool:
         """Return whether a node has a session, even if its connection is broken."""
         return self._table.has(node_id)

@@ -73,6 +73,10 @@ class FailureDetector:
         """Return the current time for session deadlines, which excludes this manager's stalls."""
         return self._node_clock.read_s(self._clock.now_s())
 
+    async def is_still_running(self, node: Node) -> bool:
+        """Return whether a down node's machine is known to run."""
+        return await self._absent.is_still_running(node)
+
     def register(self, node_id: str, session_id: str) -> None:
         """Start tracking a new session, and cancel any pending eviction of its node."""
         self._discard_absence(node_id)

@@ -59,6 +59,7 @@ from manager.secrets.sources import (
 )
 from manager.state.backup_codec import BackupCodec
 from manager.state.core.tables import VOLUMES
+from manager.state.objects.node import Node
 from manager.state.replicated_store import ReplicatedStore
 from manager.trust.admission import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
@@ -139,6 +140,10 @@ class CurrentLeaderServices:
             services.sessions.close()
 
         return TermLoops(services.loops, close)
+
+    async def is_node_running(self, node: Node) -> bool:
+        """Return whether a down node's machine is known to run; False on a follower."""
+        return self._services is not None and await self._services.sessions.is_still_running(node)
 
     def create_getter(self, select: Callable[[LeaderServices], T]) -> Callable[[], T | None]:
         """Return a getter for one component of the current term; it returns None on a follower."""

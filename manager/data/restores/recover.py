@@ -40,11 +40,11 @@ from skep.api.types.restores import RecoveryPlan, RecoveryRequest, RestorePlan
 
 _MAX_GIVEN_UP: Final = 1000
 
-HostProbe: TypeAlias = Callable[[str], Awaitable[bool]]
+NodeProbe: TypeAlias = Callable[[Node], Awaitable[bool]]
 
 
 async def recover_nodes(
-    env: ClusterEnv, open_stream: OpenStream, is_host_up: HostProbe, request: RecoveryRequest
+    env: ClusterEnv, open_stream: OpenStream, is_running: NodeProbe, request: RecoveryRequest
 ) -> RecoveryPlan:
     """Start the restores that have not started yet, and return them with those in progress.
 
@@ -56,7 +56,7 @@ async def recover_nodes(
     if len(request.Without) > _MAX_GIVEN_UP:
         raise InvalidArgument(f"give up at most {_MAX_GIVEN_UP} volumes at a time")
     view = await env.store.read_current()
-    lost = find_lost_nodes(view, request, await _find_silent_nodes(view, is_host_up, request))
+    lost = find_lost_nodes(view, request, await _find_silent_nodes(view, is_running, request))
     if lost.undecided:
         return RecoveryPlan(Undecided=lost.undecided)
     target = _resolve_target(view, request.To) if request.To else None
@@ -87,11 +87,11 @@ async def recover_nodes(
 
 
 async def _find_silent_nodes(
-    view: View, is_host_up: HostProbe, request: RecoveryRequest
+    view: View, is_running: NodeProbe, request: RecoveryRequest
 ) -> set[str]:
-    """Return the ids of the request's nodes that count as serving, but do not answer."""
+    """Return the ids of the request's nodes that count as serving, but may have just died."""
     nodes = [] if request.Force else [*filter(is_down_but_serving, select_nodes(view, request))]
-    answers = await asyncio.gather(*(is_host_up(node.status.Addr) for node in nodes))
+    answers = await asyncio.gather(*(is_running(node) for node in nodes))
     return {node.id for node, is_up in zip(nodes, answers, strict=True) if not is_up}
 
 

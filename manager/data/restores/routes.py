@@ -66,7 +66,7 @@ async def post_recovery(
     """Start restoring the volumes of a lost node on other nodes."""
     annotate(request.scope, name=recovery.Node[:255], force=recovery.Force, dry_run=recovery.DryRun)
     state = request.app.state
-    plan = await recover_nodes(env, state.open_stream, state.is_host_up, recovery)
+    plan = await recover_nodes(env, state.open_stream, state.is_node_running, recovery)
     count = len(plan.Problems) + sum(bool(group.Problems) for group in plan.Groups)
     annotate(
         request.scope,

@@ -28,6 +28,8 @@ _HOST_UP_WITHDRAWAL_DELAY_S: Final = 30.0
 # probe, this many peer reports are enough to consider it unreachable.
 _MIN_FAILURE_REPORTS: Final = 3
 _FIRST_PROBING_VERSION: Final = 3
+# Peers report a dead machine within about 5 s. This leaves time for a slow link or a busy peer.
+_PEER_REPORT_DELAY_S: Final = 15.0
 
 
 class AbsenceEvidence:
@@ -40,14 +42,21 @@ class AbsenceEvidence:
         self.is_reachable: bool | None = None
         self._has_host_answered = False
         self._suspected_since_s = since_s
+        self._silent_since_s = since_s
 
     def record(self, now_s: float, *, is_host_up: bool, is_reachable: bool) -> None:
         """Record the result of a probe."""
         self._has_host_answered |= is_host_up
         self.is_reachable = is_reachable
+        if is_host_up:
+            self._silent_since_s = now_s
         # Peer reports lag, so a lack of reports resets the timer only if the host has answered.
         if is_reachable and self._has_host_answered:
             self._suspected_since_s = now_s
+
+    def is_confirmed_by_peers(self, now_s: float) -> bool:
+        """Return whether peers still reach a silent host, so that its firewall drops the probes."""
+        return bool(self.is_reachable) and now_s - self._silent_since_s >= _PEER_REPORT_DELAY_S
 
     def is_withdrawal_due(self, now_s: float, *, has_older_nodes: bool) -> bool:
         """Return whether the node has been unreachable long enough to withdraw its tasks."""

@@ -94,8 +94,11 @@ class DataMachine(ClusterMachine):
         cluster = self.cluster
         cluster.cut_off(node_id, loses_power=loses_power)
         cluster.wait(40)
-        request, is_host_up = RecoveryRequest(Node=node_id), cluster.leader.is_host_up
-        operation = recover_nodes(cluster.env, cluster.open_stream, is_host_up, request)
+        request, is_running = (
+            RecoveryRequest(Node=node_id),
+            cluster.leader.sessions.is_still_running,
+        )
+        operation = recover_nodes(cluster.env, cluster.open_stream, is_running, request)
         self._operate(operation, pause_s, fault, victim)
 
     @rule(pause_s=pauses)

@@ -215,7 +215,9 @@ def test_target_that_is_lost_after_the_switch_is_recovered_from_the_copies(
     files = shop.agents[shop.old].files
     kept = {copy.copy_of: [*copy.writes] for copy in files.values()}
     request = RecoveryRequest(Node=name, UseCopies=True)
-    shop.call(recover_nodes(shop.env, shop.open_stream, shop.leader.is_host_up, request))
+    shop.call(
+        recover_nodes(shop.env, shop.open_stream, shop.leader.sessions.is_still_running, request)
+    )
     shop.wait(20)
     assert (shop.list_nodes(), shop.list_volumes(shop.old)) == ([shop.old], ["logs", "pg"])
     assert {name: files[name].writes[: len(writes)] for name, writes in kept.items()} == kept

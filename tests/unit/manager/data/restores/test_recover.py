@@ -193,6 +193,19 @@ def test_node_that_counts_as_serving_but_does_not_answer_is_undecided(world) -> 
     assert world.recover(home, Force=True).Nodes == [f"host-{home}"]
 
 
+def test_serving_node_whose_firewall_drops_the_probes_does_not_hold_up_a_recovery(world) -> None:
+    world.back_up("shop_pg")
+    home = world.run(app("db", PG, networks=("net",)), app("web", count=3, networks=("net",)))
+    world.leader.do_hosts_answer = False
+    world.cut_off(home, loses_power=False)
+    world.wait(30)
+
+    plan = world.start_recovery(All=True)
+
+    assert plan.Undecided == []
+    assert "its containers still serve" in plan.Problems[0]
+
+
 def test_node_that_has_only_lost_its_session_is_undecided(world, home) -> None:
     world.cut_off(home, loses_power=True)
     world.replace_leader()

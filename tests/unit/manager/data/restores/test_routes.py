@@ -19,7 +19,9 @@ def audit(world, route, path, body):
     request = SimpleNamespace(
         scope={"state": {ACCESS_KEY: access}},
         app=SimpleNamespace(
-            state=SimpleNamespace(open_stream=world.nodes.open, is_host_up=world.leader.is_host_up)
+            state=SimpleNamespace(
+                open_stream=world.nodes.open, is_node_running=world.leader.sessions.is_still_running
+            )
         ),
     )
     world.call(route(request, world.env, body))

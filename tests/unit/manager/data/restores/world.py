@@ -176,7 +176,9 @@ class Restores(Teams, DataShop):
     def start_recovery(self, node_id="", user="root", **fields):
         request = RecoveryRequest(Node=node_id and f"host-{node_id}", **fields)
         env = self.env_of(user)
-        return self.call(recover_nodes(env, self.nodes.open, self.leader.is_host_up, request))
+        return self.call(
+            recover_nodes(env, self.nodes.open, self.leader.sessions.is_still_running, request)
+        )
 
     def recover(self, node_id="", user="root", **fields):
         plan = self.start_recovery(node_id, user, **fields)
