@@ -67,11 +67,13 @@ from agent.tunnel.dialer import serve_tunnel
 from agent.tunnel.server import TunnelServer
 from agent.volume_wiring import create_volumes, unmount_volumes
 from agent.volumes.node_volumes import NodeVolumes
+from agent.wireguard.sync import WireGuardSync
 from engine.containers.connect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.images.retention import stop_keeping
 from engine.overlay.gateway import close_gateway, take_traffic
+from engine.overlay.wireguard import set_wireguard
 from engine.paths.report import probe_paths
 from engine.ports.cluster import NoAttachments
 from engine.wiring import Engine
@@ -134,6 +136,13 @@ def new_node(
     )
     health.add_problem_source("the overlay networks", overlays.list_problems)
     engine.overlay.state.attachments = ManagerAttachments(overlays)
+    wireguard = WireGuardSync(
+        engine.wireguard,
+        partial(set_wireguard, engine.overlay),
+        clock,
+        lambda: certificates.node_id,
+    )
+    health.add_problem_source("WireGuard's updates", wireguard.list_problems)
     settings = engine.containers.settings
     volumes = create_volumes(engine, clock)
     images = ImageSharing(
@@ -189,6 +198,7 @@ def new_node(
             ),
             serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
+            wireguard=wireguard,
             usage=UsageSampler(counters.read, clock, disks.get_data_space),
             traffic=TrafficSampler(partial(take_traffic, engine.overlay), clock),
             health=health,
@@ -288,7 +298,7 @@ async def _describe_with_volumes(
 
 
 async def remove_tasks(engine: Engine, node_id: str) -> None:
-    """Remove the swarm's task containers, task files, networks and trust policy from this machine.
+    """Remove the swarm's task containers, task files, networks, WireGuard and trust policy.
 
     Only the tasks of `node_id` are removed, or all tasks if it is "". Other containers are kept,
     but disconnected from swarm networks. Failures are only logged, so the node can still leave.
@@ -315,6 +325,8 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
                 disconnect(engine.containers, network_id, request), container=sandbox.container_id
             )
         await _log_failure(overlay.drop(network_id), network=network_id)
+    await _log_failure(set_wireguard(engine.overlay, None))
+    await _log_failure(engine.wireguard.remove())
     files = create_task_files(engine.containers)
     for task_id in await files.list_task_ids():
         await _log_failure(files.remove(task_id), task=task_id)

@@ -51,6 +51,7 @@ from manager.swarm import routes as swarm
 from manager.tasks import routes as tasks
 from manager.trust import routes as trust
 from manager.volumes import routes as volumes
+from manager.wireguard import routes as wireguard
 from skep.api.access.control import AccessControl
 from skep.api.access.failures import FailureLimiter
 from skep.api.http.bodies import EncodedJsonResponse
@@ -95,6 +96,7 @@ ROUTERS = (
     volume_restores.router,
     volume_listing.router,
     volumes.router,
+    wireguard.router,
     router,
 )
 

@@ -31,6 +31,7 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.rpc import TunnelService
 from manager.tunnel.tunnels import Tunnels
 from manager.volumes.rpc import VolumesService
+from manager.wireguard.rpc import WireGuardService
 from skep.process.clock import Clock
 
 
@@ -76,6 +77,7 @@ def create_grpc_services(
         ),
         "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
         "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
+        "skep.v1.WireGuard": WireGuardService(leader.create_getter(lambda term: term.wireguard)),
         "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
         "skep.v1.Volumes": VolumesService(store),
         "skep.v1.Images": ImagesService(

@@ -277,6 +277,7 @@ def _create_app_env(
         rollout_collector=leader.create_getter(lambda term: term.collector),
         stats=leader.create_getter(lambda term: term.sessions.stats),
         traffic_verdicts=leader.create_getter(lambda term: term.traffic_verdicts),
+        observe_wireguard=leader.create_getter(lambda term: term.wireguard.observe()),
         access_feed=leader.create_getter(lambda term: term.access_feed),
         secret_clients=leader.create_getter(lambda term: term.secret_clients),
         renew_one_off=leader.create_getter(lambda term: term.one_offs.renew),

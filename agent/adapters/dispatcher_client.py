@@ -41,7 +41,7 @@ from protos.log_options import from_wire, kept_from_wire, positions_from_wire, p
 from protos.overlay import attachment_from_wire, report_to_wire
 from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
-from protos.skep.v1 import images_pb2
+from protos.skep.v1 import images_pb2, wireguard_pb2
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
 from protos.skep.v1.identity_pb2 import IssueTokenRequest
@@ -73,6 +73,7 @@ from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, Propagati
 from skep.api.types.tasks import TaskStatus
 from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
+from skep.api.types.wireguard_sync import WireGuardReport, WireGuardUpdate, WireGuardWatchRequest
 from skep.api.wire_version import VERSION
 from skep.pki.channels import (
     CONNECT_TIMEOUT_S,
@@ -149,6 +150,9 @@ class _GrpcDispatcher:
         self._access = AnyStub(self._channel, "skep.v1.Access")
         self._images = AnyStub(
             self._channel, images_pb2.DESCRIPTOR.services_by_name["Images"].full_name
+        )
+        self._wireguard = AnyStub(
+            self._channel, wireguard_pb2.DESCRIPTOR.services_by_name["WireGuard"].full_name
         )
 
     async def session(
@@ -327,6 +331,19 @@ class _GrpcDispatcher:
         request = AccessConfirmRequest(session_id=session_id, sequence=sequence)
         with _translate_unary_errors():
             await self._access.Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
+
+    async def watch_wireguard(
+        self, request: WireGuardWatchRequest
+    ) -> AsyncIterator[WireGuardUpdate]:
+        """Yield the cluster's WireGuard settings and peers, and then their changes."""
+        with _streaming(self._wireguard.Watch(to_wire(request))) as call:
+            async for value in call:
+                yield msgspec.msgpack.decode(value.msgpack, type=WireGuardUpdate)
+
+    async def report_wireguard(self, report: WireGuardReport) -> None:
+        """Report this node's WireGuard keys, and its routes to its peers."""
+        with _translate_unary_errors():
+            await self._wireguard.Report(to_wire(report), timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def renew_keys(self, session_id: str) -> None:
         """Request new keys for encrypted networks."""
@@ -535,6 +552,7 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         address_pools=tuple(message.address_pools),
         node_blocks=tuple(message.node_blocks),
         link_mtu=message.link_mtu,
+        has_wireguard=message.has_wireguard,
     )
 
 

@@ -36,6 +36,7 @@ from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, Propagati
 from skep.api.types.tasks import TaskStatus
 from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
+from skep.api.types.wireguard_sync import WireGuardReport, WireGuardUpdate, WireGuardWatchRequest
 from skep.pki.channels import Credentials
 
 
@@ -77,6 +78,7 @@ class SessionMessage:
     address_pools: tuple[str, ...] = ()
     node_blocks: tuple[str, ...] = ()  # networks that contain the addresses of nodes
     link_mtu: int = 0  # the smallest MTU between nodes; 0 if none is below 1500 bytes
+    has_wireguard: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +254,14 @@ class DispatcherClient(Protocol):
 
     async def confirm_access(self, session_id: str, sequence: int) -> None:
         """Confirm that this node enforces the updates up to this sequence number."""
+        ...
+
+    def watch_wireguard(self, request: WireGuardWatchRequest) -> AsyncIterator[WireGuardUpdate]:
+        """Yield the cluster's WireGuard settings and peers, and then their changes."""
+        ...
+
+    async def report_wireguard(self, report: WireGuardReport) -> None:
+        """Report this node's WireGuard keys, and its routes to its peers."""
         ...
 
     async def renew_keys(self, session_id: str) -> None:

@@ -1,4 +1,4 @@
-"""Skep-specific routes for this node's health, audit log and compatibility level."""
+"""Skep-specific routes for this node's health, WireGuard, audit log and compatibility level."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ from skep.api.http.routing import Router
 from skep.api.types.audit import AuditPage
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.overview import MANAGER_SILENT, Finding, FindingLevel, NodeDiagnosis
+from skep.api.types.wireguard_status import WireGuardSupport
 from skep.process.printable import sanitize_line
 from skep.process.tasks import wait_first
 
@@ -72,6 +73,16 @@ async def _check_local_manager(env: SwarmEnv) -> list[NodeProblem]:
         )
         return [NodeProblem(reason=MANAGER_SILENT, message=message)]
     return []
+
+
+@router.get("/skep/wireguard", openapi_extra=describe(WireGuardSupport))
+async def get_wireguard_support(request: Request) -> JsonResponse:
+    """Show whether this node can run WireGuard. Managers ask before they switch it on."""
+    try:
+        await request.app.state.check_wireguard_support()
+    except SkepError as error:
+        return JsonResponse(WireGuardSupport(Problem=error.message))
+    return JsonResponse(WireGuardSupport())
 
 
 @router.get("/skep/audit", openapi_extra=describe(AuditPage, query=_AUDIT_PARAMETERS))

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, assert_never
 
 import msgspec
@@ -42,6 +43,7 @@ from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
 from agent.tasks.worker import TaskWorker
 from agent.tunnel.dialer import TunnelDialer
+from agent.wireguard.sync import WireGuardSync
 from skep.api.addresses import local_address
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.cluster_networks import HostNetworks
@@ -86,6 +88,7 @@ class NodeEnv:
     follow_events: Callable[[], Awaitable[None]]
     serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
     overlays: OverlaySync
+    wireguard: WireGuardSync
     usage: UsageSampler
     traffic: TrafficSampler
     health: HealthMonitor
@@ -209,7 +212,9 @@ class SwarmNode:
             check_port=self._env.dispatchers.check_port,
             session_error=self._session_error if is_disconnected or not self._has_session else "",
         )
-        return await diagnose(env, should_probe_paths=should_probe_paths)
+        problems = await diagnose(env, should_probe_paths=should_probe_paths)
+        reported_ids = [path.node_id for path in self._env.health.build_report().broken_paths]
+        return [*problems, *self._env.wireguard.list_unreachable_peers(reported_ids)]
 
     def is_own_manager(self, address: str) -> bool:
         """Return whether an address belongs to this node's own manager."""
@@ -412,10 +417,12 @@ class SwarmNode:
         subscriptions = self._tunnels.handle_tunnel_requests(
             dispatcher.listen_for_requests(session_id)
         )
+        wireguard = self._env.wireguard
         return [
             *self._env.worker.session_loops(dispatcher, session_id),
             self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
-            *self._env.overlays.session_loops(dispatcher, session_id),
+            *wireguard.hold_back(partial(self._env.overlays.session_loops, dispatcher, session_id)),
+            wireguard.run(dispatcher, session_id, is_relayed=self._relay_fallback.is_active),
             self._env.usage.run(),
             self._env.health.run(dispatcher, session_id),
             self._env.report_volumes(dispatcher),
@@ -476,6 +483,7 @@ class SwarmNode:
         self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
         self._env.overlays.heartbeat_s = message.heartbeat_s
         self._env.set_cluster_mtu(message.link_mtu)
+        self._env.wireguard.set_enabled(is_enabled=message.has_wireguard)
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates

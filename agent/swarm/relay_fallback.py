@@ -41,6 +41,11 @@ class RelayFallback:
         self._clock = clock
         self._route: RelayRoute | None = None
 
+    @property
+    def is_active(self) -> bool:
+        """Whether a follower carries the current session."""
+        return self._route is not None
+
     @asynccontextmanager
     async def open(
         self, relay_address: str, leader_address: str, credentials: Credentials

@@ -36,6 +36,18 @@ class WireGuard:
         """The size of the largest packet that fits the paths to all peers; 0 while it is off."""
         return 0
 
+    @property
+    def implementation(self) -> str:
+        """Either "kernel" or "wireguard-go"; "" without an interface."""
+        return ""
+
+    async def check_support(self) -> None:
+        """Check that this node could create an interface, and change nothing.
+
+        Errors:  Unsupported, with the remedy.
+        """
+        self._check_support()
+
     def list_peers(self) -> tuple[WireGuardPeerStatus, ...]:
         """Return the status of each peer. A peer is unreachable until it has answered."""
         return ()

@@ -100,6 +100,9 @@ class AgentSessions:
         self._store = store
         self._clock = clock
         self.health = HealthReports()
+        # Hooks for the features above: a check may refuse a node, and a change gets its id.
+        self.admission_checks: list[Callable[[str, Registration], None]] = []
+        self.registration_changes: list[Callable[[Transaction, str], None]] = []
         self._link_mtus = LinkMtus()
         self._detector = FailureDetector(
             store,
@@ -156,9 +159,11 @@ class AgentSessions:
     async def admit(self, node_id: str, registration: Registration) -> str:
         """Register a node once the queue admits it. The wait does not count towards its timeout.
 
-        Errors:  Overloaded, and the errors of `register`.
+        Errors:  Overloaded, and the errors of `register` and of the admission checks.
         """
         self._store.view().nodes.require(node_id)
+        for check in self.admission_checks:
+            check(node_id, registration)
         self._table.defer_expiry(node_id, math.inf)
         started_s, may_have_timed_out = self._clock.now_s(), True
         has_long_timeout = supported_version(registration.description) > 1
@@ -202,6 +207,8 @@ class AgentSessions:
     ) -> None:
         change_nodes([node_id], lambda node: mark_ready(node, registration), tx)
         self._host_networks.record(tx, node_id, registration.host_networks)
+        for change in self.registration_changes:
+            change(tx, node_id)
 
     def heartbeat(self, node_id: str, session_id: str) -> float:
         """Record a heartbeat; return the seconds until the next one. Errors: NoSession."""

@@ -196,6 +196,7 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
         address_pools=cluster_info.address_pools,
         node_blocks=cluster_info.node_blocks,
         link_mtu=cluster_info.link_mtu,
+        has_wireguard=cluster_info.has_wireguard,
         managers=[_manager_to_wire(peer) for peer in cluster_info.managers],
         role=_ROLES[info.role],
         root_certificates=cluster_info.roots.encode(),

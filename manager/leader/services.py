@@ -67,6 +67,7 @@ from manager.tunnel.tunnels import OpenStream
 from manager.upgrades.raise_schema import SchemaLoop
 from manager.volumes.loop import VolumeLoop
 from manager.volumes.plugin import connect_controller
+from manager.wireguard.loop import WireGuardLoop
 from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.clock import Clock
 
@@ -111,6 +112,7 @@ class LeaderServices:
     log_broker: LogBroker
     overlays: OverlayLoop
     network_keys: NetworkKeyLoop
+    wireguard: WireGuardLoop
     collector: RolloutCollector
     traffic_verdicts: TrafficVerdicts
     autoscaling: AutoscaleLoop
@@ -161,6 +163,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     log_broker = LogBroker(store, clock, node_broker)
     overlays = OverlayLoop(store, clock, sessions)
     network_keys = NetworkKeyLoop(store, clock, store.now_ns, partial(token_bytes, SECRET_BYTES))
+    wireguard = WireGuardLoop(store, clock, sessions)
     collector = RolloutCollector(GatewayReports(), sessions.connections, CheckResultCache())
     traffic_verdicts = TrafficVerdicts()
     autoscaling = AutoscaleLoop(
@@ -184,6 +187,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         log_broker=log_broker,
         overlays=overlays,
         network_keys=network_keys,
+        wireguard=wireguard,
         collector=collector,
         traffic_verdicts=traffic_verdicts,
         autoscaling=autoscaling,
@@ -205,6 +209,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,
+            "wireguard": wireguard.run,
             "autoscale": autoscaling.run,
             "one-off tasks": one_offs.run,
             "certificates": certificates.run,

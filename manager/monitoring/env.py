@@ -11,10 +11,11 @@ from manager.health.core.reports import HealthReports
 from manager.reporting.stats_store import StatsStore
 from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.env import RolloutsEnv
+from manager.wireguard.operations import WireGuardEnv
 
 
 @dataclass(frozen=True, kw_only=True)
-class MonitoringEnv(RolloutsEnv, AutoscaleEnv, OidcEnv):
+class MonitoringEnv(RolloutsEnv, AutoscaleEnv, OidcEnv, WireGuardEnv):
     """A `ClusterEnv` with the leader's health reports and resource usage."""
 
     health: Callable[[], HealthReports | None] = lambda: None

@@ -68,6 +68,8 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Overlay/Attach": _NODES,
     "/skep.v1.Overlay/Keep": _NODES,
     "/skep.v1.Overlay/RenewKeys": _NODES,
+    "/skep.v1.WireGuard/Watch": _NODES,
+    "/skep.v1.WireGuard/Report": _NODES,
     "/skep.v1.Access/Watch": _NODES,
     "/skep.v1.Access/Confirm": _NODES,
     "/skep.v1.Identity/IssueToken": _NODES,

@@ -23,9 +23,12 @@ from manager.swarm.core.validate import (
     check_data_path_port,
     check_swarm_spec,
 )
+from manager.wireguard.core.phases import ENCRYPTED_FROM_THE_START
+from manager.wireguard.core.settings import check_port
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.wireguard import WIREGUARD
 from skep.api.types.nodes import (
     NodeAvailability,
     NodeDescription,
@@ -55,7 +58,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
     check_backup_values(spec.Labels)
     check_address_pools(request.DefaultAddrPool, request.SubnetSize)
     check_data_path_port(request.DataPathPort)
-    return Cluster(
+    cluster = Cluster(
         id=cluster_id,
         spec=replace(spec, CAConfig=without_signing_key(spec.CAConfig)),
         root=create_root_ca(issuer, spec.CAConfig),
@@ -64,6 +67,9 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
         subnet_size=request.SubnetSize or DEFAULT_SUBNET_SIZE,
         data_path_port=request.DataPathPort or DEFAULT_DATA_PATH_PORT,
     )
+    check_port(spec.Labels, cluster)
+    is_encrypted = WIREGUARD.read(spec.Labels)
+    return replace(cluster, wireguard=ENCRYPTED_FROM_THE_START) if is_encrypted else cluster
 
 
 def new_node(

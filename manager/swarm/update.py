@@ -24,6 +24,7 @@ from manager.state.queries.compatibility import get_level
 from manager.state.refs import get_cluster
 from manager.swarm.core.validate import check_swarm_spec
 from manager.upgrades.core.features import COMPATIBILITY_LEVELS, FeatureUnavailable
+from manager.wireguard.core.settings import check_wireguard_labels, keep_wireguard_labels
 from skep.api.cluster_errors import StaleVersion
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.check import normalize_labels
@@ -44,11 +45,12 @@ class RotationFlags(Struct, frozen=True, kw_only=True):
 async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: RotationFlags) -> None:
     """Update the swarm's spec, and rotate the selected tokens. May start a root CA rotation.
 
-    Errors:  InvalidArgument, StaleVersion, FeatureUnavailable; ExternalIssuerFailed.
+    Errors:  InvalidArgument, Conflict, StaleVersion, FeatureUnavailable; ExternalIssuerFailed.
     """
     cluster = get_cluster(env.store.view().clusters)
     if cluster.meta.version_index != version:
         raise StaleVersion
+    spec = replace(spec, Labels=keep_wireguard_labels(spec.Labels, cluster))
     new_spec = normalize_labels(merge_spec(spec, cluster.spec), [cluster.spec])
     check_swarm_spec(new_spec)
     check_and_log_labels(
@@ -69,6 +71,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
 
     def change(tx: Transaction) -> None:
         check_named_secrets(tx, new_spec.Labels, cluster.spec.Labels)
+        check_wireguard_labels(new_spec.Labels, cluster, tx.nodes.scan())
         tx.clusters.update(updated)
 
     await env.store.update(change)

@@ -179,6 +179,12 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("identity keys", "skep.client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),
         Entry("identity rotate", "skep.client.commands.identity:ROTATE", "publish the next signing key"),
 
+        Entry("wireguard", "", "encrypt the traffic between nodes"),
+        Entry("wireguard status", "skep.client.commands.wireguard:STATUS", "show whether it is encrypted, and how nodes reach each other"),
+        Entry("wireguard enable", "skep.client.commands.wireguard:ENABLE", "move the traffic into WireGuard"),
+        Entry("wireguard disable", "skep.client.commands.wireguard:DISABLE", "send the traffic in the clear again"),
+        Entry("wireguard rotate", "skep.client.commands.wireguard:ROTATE", "replace the nodes' keys"),
+
         Entry("trust", "", "allow only signed images to run"),
         Entry("trust apply", "skep.client.commands.trust:APPLY", "set the trust policy from a file"),
         Entry("trust show", "skep.client.commands.trust:SHOW", "show the rules of the trust policy"),

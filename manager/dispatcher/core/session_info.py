@@ -10,6 +10,7 @@ from msgspec import Struct
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import IssuanceState, Node
 from skep.api.types.nodes import NodeRole
+from skep.api.types.wireguard import WireGuardPhase
 
 # Agents prefer followers, because the leader has more load.
 LEADER_WEIGHT = 1
@@ -38,6 +39,7 @@ class ClusterSessionInfo(Struct, frozen=True):
     address_pools: tuple[str, ...] = ()
     node_blocks: tuple[str, ...] = ()
     link_mtu: int = 0
+    has_wireguard: bool = False
 
 
 class SessionInfo(Struct, frozen=True):
@@ -87,6 +89,7 @@ def build_cluster_info(
         address_pools=tuple(cluster.address_pools),
         node_blocks=node_blocks,
         link_mtu=link_mtu,
+        has_wireguard=cluster.wireguard.phase is not WireGuardPhase.OFF,
     )
 
 

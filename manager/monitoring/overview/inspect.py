@@ -93,6 +93,7 @@ async def _observe(
         ],
         gateway_reports=None if collector is None else dict(collector.reports.latest),
         health_reports={} if health is None else dict(health.latest),
+        wireguard=env.observe_wireguard(),
         is_traffic_unjudged=verdicts is not None and verdicts.is_warming_up,
         traffic_problems={} if verdicts is None else dict(verdicts.problems),
         audit_problems=audit_problems if env.rights is UNRESTRICTED else (),

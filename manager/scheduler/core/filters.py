@@ -14,6 +14,7 @@ from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.requirements import Requirements
 from manager.scheduler.core.resources import NO_RESERVATION
 from manager.state.objects.node import Node
+from manager.state.queries.wireguard import is_waiting_for_wireguard
 from skep.api.labels import host_access, publish_address
 from skep.api.types.nodes import NodeAvailability, NodeState, Platform
 from skep.api.wire_version import supported_version
@@ -69,6 +70,19 @@ class VersionFilter(Filter):
             return can_bind and supported_version(node) >= version
 
         super().__init__(fits, is_enabled=version > 1 or binds_address)
+
+
+class WireGuardFilter(Filter):
+    """The node's WireGuard interface works, if the task has an overlay network."""
+
+    is_static = True
+    reason = "WireGuard does not work yet on {nodes}, see `skep wireguard status`"
+
+    def __init__(self, requirements: Requirements) -> None:
+        super().__init__(
+            lambda info: not is_waiting_for_wireguard(info.node),
+            is_enabled=requirements.has_overlay_network,
+        )
 
 
 class ResourceFilter(Filter):

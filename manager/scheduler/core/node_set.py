@@ -13,6 +13,7 @@ from manager.scheduler.core.node_tree import EligibleNodeTree
 from manager.scheduler.core.requirements import Requirements, ServiceVersion
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.wireguard import is_waiting_for_wireguard
 
 _MAX_CACHED_TREES = 64
 """Bounds memory use, since each cached tree holds a reference to every node."""
@@ -150,4 +151,5 @@ def _is_same_for_scheduling(before: Node, after: Node) -> bool:
         and before.spec == after.spec
         and before.status == after.status
         and before.role == after.role
+        and is_waiting_for_wireguard(before) == is_waiting_for_wireguard(after)
     )

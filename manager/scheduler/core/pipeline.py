@@ -18,6 +18,7 @@ from manager.scheduler.core.filters import (
     ScopeFilter,
     VersionFilter,
     VolumesFilter,
+    WireGuardFilter,
 )
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.requirements import Requirements, build_requirements
@@ -36,6 +37,7 @@ FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
     HostPortFilter,
     MaxReplicasFilter,
     VolumesFilter,
+    WireGuardFilter,
 )
 """The filters in evaluation order. A node's exclusion is attributed to the first that fails."""
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from manager.scheduler.core.constraint import Constraint, parse_constraints
+from manager.scheduler.core.partitions import has_overlay_address
 from manager.scheduler.core.resources import Reservation, get_reservation
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
@@ -60,6 +61,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     wire_version: int = 1
     binds_address: bool = False
     writes_volume: bool = False
+    has_overlay_network: bool = False
     scope_constraints: tuple[Constraint, ...] = ()
 
     @property
@@ -73,6 +75,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
             self.privileges,
             self.wire_version,
             self.binds_address,
+            self.has_overlay_network,
             self.scope_constraints,
         )
 
@@ -98,6 +101,7 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
         wire_version=get_min_wire_version(spec, task.service_labels),
         binds_address=any(subnets is not None for subnets in host_mode_subnets),
         writes_volume=bool(mounts and list_claimable_volumes(mounts)),
+        has_overlay_network=has_overlay_address(task),
         scope_constraints=scope_constraints,
     )
 

@@ -97,8 +97,7 @@ class FormerNode(Struct, frozen=True, kw_only=True):
 class ClusterWireGuard(Struct, frozen=True, kw_only=True):
     """The cluster's progress towards the setting of its WireGuard label.
 
-    previous_phase:  the phase of nodes that have not confirmed `phase` yet. Equal to `phase` once
-                     all nodes have confirmed it.
+    previous_phase:  the phase of nodes that have not confirmed `phase` yet.
     last_address:    the address that was assigned last. Allocation continues after it, since a
                      node without a session may still know a removed node by its address.
     """

@@ -70,7 +70,7 @@ class NodeWireGuard(Struct, frozen=True, kw_only=True):
     needs_new_key:    a rotation is due, and has not finished.
     source_address:   the address from which a leader saw it connect, if that is not its own.
     relay_slot:       from 1 to 15 if it passes packets on for other nodes; otherwise 0.
-    is_ready:         its interface has worked, so that it may get tasks with networks.
+    is_ready:         it may get tasks with networks: its interface works, or is not used yet.
     is_encrypted:     it has confirmed that it sends and accepts traffic only inside WireGuard.
     """
 
@@ -83,6 +83,11 @@ class NodeWireGuard(Struct, frozen=True, kw_only=True):
     relay_slot: int = 0
     is_ready: bool = False
     is_encrypted: bool = False
+
+    @property
+    def is_rotating(self) -> bool:
+        """Whether the node is to replace its key."""
+        return self.needs_new_key or bool(self.next_public_key)
 
 
 _description_parts: Interner[Any] = Interner()

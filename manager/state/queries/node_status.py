@@ -125,6 +125,11 @@ def mark_left(node: Node) -> Node:
     return replace(node, status=status, is_serving=False)
 
 
+def has_left(node: Node) -> bool:
+    """Return whether a node has announced that it has left the swarm."""
+    return node.status.Message == _LEFT_MESSAGE
+
+
 def mark_lost(node: Node) -> Node:
     """Mark a node UNKNOWN when many nodes time out at once, so that it keeps its tasks."""
     if not is_live(node):

@@ -108,7 +108,7 @@ class HostNetworks(_message.Message):
     def __init__(self, subnets: _Optional[_Iterable[str]] = ..., routes: _Optional[_Iterable[str]] = ..., bridges: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SessionMessage(_message.Message):
-    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address", "compatibility_level", "address_pools", "node_blocks", "link_mtu")
+    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address", "compatibility_level", "address_pools", "node_blocks", "link_mtu", "has_wireguard")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +125,7 @@ class SessionMessage(_message.Message):
     ADDRESS_POOLS_FIELD_NUMBER: _ClassVar[int]
     NODE_BLOCKS_FIELD_NUMBER: _ClassVar[int]
     LINK_MTU_FIELD_NUMBER: _ClassVar[int]
+    HAS_WIREGUARD_FIELD_NUMBER: _ClassVar[int]
     leader: Manager
     session_id: str
     heartbeat_period_ms: int
@@ -141,7 +142,8 @@ class SessionMessage(_message.Message):
     address_pools: _containers.RepeatedScalarFieldContainer[str]
     node_blocks: _containers.RepeatedScalarFieldContainer[str]
     link_mtu: int
-    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ..., compatibility_level: _Optional[str] = ..., address_pools: _Optional[_Iterable[str]] = ..., node_blocks: _Optional[_Iterable[str]] = ..., link_mtu: _Optional[int] = ...) -> None: ...
+    has_wireguard: bool
+    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ..., compatibility_level: _Optional[str] = ..., address_pools: _Optional[_Iterable[str]] = ..., node_blocks: _Optional[_Iterable[str]] = ..., link_mtu: _Optional[int] = ..., has_wireguard: _Optional[bool] = ...) -> None: ...
 
 class Manager(_message.Message):
     __slots__ = ("node_id", "address", "weight")

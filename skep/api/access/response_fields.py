@@ -452,6 +452,11 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "VolumeListResponse": classify(Warnings=MESSAGE),
         "VolumesPruneResponse": classify("VolumesDeleted"),
     },
+    "skep.api.types.wireguard_status": {
+        "WireGuardNodeStatus": classify("NodeID Name Address PublicKey KeyCreatedAt Endpoints Implementation RelayedPeers UnreachablePeers", Error=MESSAGE),
+        "WireGuardStatus": classify(WaitingFor=MESSAGE),
+        "WireGuardSupport": classify(Problem=MESSAGE),
+    },
     "engine.containers.remove": {
         "ContainerPruneResponse": classify("ContainersDeleted"),
     },

@@ -55,6 +55,7 @@ _IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
 _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of volumes")
 _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
 _KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
+_WIREGUARD: Final = MinRelease("0.4.0", "WireGuard settings")
 _ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
 # fmt: off
@@ -78,6 +79,12 @@ SKEP_OPERATIONS: Final = (
     Operation("ClusterRepositoryRestore", "POST /cluster/restore-repository", "create", "cluster", DAEMON, STREAM),
     Operation("ClusterRepositoryBackup", "POST /cluster/backups", "reveal", "cluster", LEADER, since=_VOLUME_OPERATIONS),
     Operation("FormerNodesReplace", "POST /cluster/former-nodes/replace", "update", "cluster", LEADER, since=_VOLUME_OPERATIONS),
+
+    Operation("WireGuardInspect", "GET /cluster/wireguard", "inspect", "cluster", LEADER, level=CLUSTER),
+    Operation("WireGuardEnable", "POST /cluster/wireguard/enable", "update", "cluster", LEADER, since=_WIREGUARD),
+    Operation("WireGuardDisable", "POST /cluster/wireguard/disable", "update", "cluster", LEADER, since=_WIREGUARD),
+    Operation("WireGuardRotate", "POST /cluster/wireguard/rotate", "update", "cluster", LEADER, since=_WIREGUARD),
+    Operation("NodeWireGuardInspect", "GET /skep/wireguard", "inspect", "node", EVERY_NODE, level=CLUSTER),
 
     Operation("SigningKeyList", "GET /cluster/identity/keys", "inspect", "cluster", LEADER),
     Operation("SigningKeyRotate", "POST /cluster/identity/rotate", "update", "cluster", LEADER, since=IDENTITY_ROUTES),

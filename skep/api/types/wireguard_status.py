@@ -50,3 +50,9 @@ class WireGuardStatus(Struct, frozen=True, kw_only=True):
     Port: int = DEFAULT_WIREGUARD_PORT
     WaitingFor: list[str] = field(default_factory=list)
     Nodes: list[WireGuardNodeStatus] = field(default_factory=list)
+
+
+class WireGuardSupport(Struct, frozen=True, kw_only=True):
+    """Whether a node can run WireGuard. `Problem` says what it lacks; it is "" if it can."""
+
+    Problem: str = ""

@@ -33,6 +33,7 @@ from protos.skep.v1 import (
     raft_pb2,
     relay_pb2,
     tunnel_pb2,
+    wireguard_pb2,
 )
 from skep.api.errors import Forbidden, InvalidArgument, SkepError, Unavailable
 from skep.pki.certificate_files import CertificateFiles
@@ -53,7 +54,7 @@ def all_rpc_methods() -> Iterator[str]:
     modules = (
         access_pb2, history_pb2,
         ca_pb2, control_pb2, dispatcher_pb2, identity_pb2, logs_pb2, membership_pb2, overlay_pb2,
-        images_pb2, raft_pb2, relay_pb2, tunnel_pb2,
+        images_pb2, raft_pb2, relay_pb2, tunnel_pb2, wireguard_pb2,
     )  # fmt: skip
     for module in modules:
         for service in module.DESCRIPTOR.services_by_name.values():

@@ -52,6 +52,8 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
 from manager.trust.core.findings import check_trust
+from manager.wireguard.core.findings import check_wireguard
+from manager.wireguard.core.reports import Observed
 from skep.api.compatibility import NEW_LEADER_WARNING, SUGGESTED_COMMANDS
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport
@@ -89,6 +91,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
     health_reports: Mapping[str, HealthReport] = {}
+    wireguard: Observed | None = None
     is_traffic_unjudged: bool = False
     traffic_problems: Mapping[str, Sequence[TrafficProblem]] = {}
     registry_mirrors: Sequence[str] = ()
@@ -169,6 +172,7 @@ def _iter_checks(
     check_problems = partial(check_node_problems, view, reports, observed.leader_id)
     yield "nodes' problems", partial(check_problems, may_read_messages=may_read_messages)
     yield "the paths between nodes", partial(check_paths, view, reports)
+    yield "WireGuard", partial(check_wireguard, view, observed.wireguard, reports)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)
     yield "stacks", partial(check_stacks, view, now_ns)

@@ -28,6 +28,7 @@ from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.relays import FakeRelays
+from tests.fakes.wireguard_device import idle_wireguard
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
 
 SELF = "10.0.0.9:2377"
@@ -125,6 +126,7 @@ class SwarmHarness:
                 follow_events=follow_no_events,
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
+                wireguard=idle_wireguard(FakeClock()),
                 usage=idle_sampler(FakeClock()),
                 traffic=idle_traffic_sampler(FakeClock()),
                 track_mtu=lambda: asyncio.sleep(0),

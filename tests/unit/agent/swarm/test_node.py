@@ -27,6 +27,7 @@ from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.relays import FakeRelays
+from tests.fakes.wireguard_device import idle_wireguard
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
 from tests.support.waiting import step_until
 from tests.unit.agent.swarm.harness import no_host_networks
@@ -69,6 +70,7 @@ class NodeHarness:
                 follow_events=follow_no_events,
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
+                wireguard=idle_wireguard(self.clock),
                 usage=idle_sampler(self.clock),
                 traffic=idle_traffic_sampler(self.clock),
                 track_mtu=lambda: asyncio.sleep(0),

@@ -1,0 +1,1 @@
+"""Pure conversions between the messages about WireGuard and the interface."""

@@ -1,0 +1,1 @@
+"""Pure decisions about WireGuard: phases, addresses, keys, relays and findings."""

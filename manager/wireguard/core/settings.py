@@ -1,0 +1,62 @@
+"""Check changes of the swarm's WireGuard labels."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from manager.reporting.finding import join_escaped_names
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import Node
+from manager.state.queries.node_release import has_engine_0_4
+from manager.wireguard.core.members import needs_interface
+from skep.api.errors import Conflict
+from skep.api.labels.row import Labels
+from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_KEY_ROTATION, WIREGUARD_PORT
+from skep.api.types.wireguard import WireGuardPhase
+
+
+def keep_wireguard_labels(labels: Labels, cluster: Cluster) -> dict[str, str]:
+    """Add the WireGuard labels that an update omits while WireGuard is in use.
+
+    Docker's SDKs replace all labels of the swarm, even if the caller has named none.
+    """
+    stored = cluster.spec.Labels
+    if not WIREGUARD.read(stored) and cluster.wireguard.phase is WireGuardPhase.OFF:
+        return dict(labels)
+    names = WIREGUARD.name, WIREGUARD_PORT.name, WIREGUARD_KEY_ROTATION.name
+    return {name: stored[name] for name in names if name in stored} | dict(labels)
+
+
+def check_wireguard_labels(labels: Labels, cluster: Cluster, nodes: Iterable[Node]) -> None:
+    """Check the swarm's new labels against its state. Errors: Conflict, InvalidSpec."""
+    stored = cluster.spec.Labels
+    if WIREGUARD.read(stored) and not WIREGUARD.read(labels):
+        raise Conflict(
+            f"the label {WIREGUARD} cannot turn off the encryption between the nodes, so that "
+            "this never happens by accident: run `skep wireguard disable`"
+        )
+    if WIREGUARD.read(labels) and not WIREGUARD.read(stored):
+        check_releases(nodes)
+    check_port(labels, cluster)
+
+
+def check_port(labels: Labels, cluster: Cluster) -> None:
+    """Check WireGuard's port in the swarm's new labels. Errors: Conflict, InvalidSpec."""
+    port, state = WIREGUARD_PORT.read(labels), cluster.wireguard
+    if WIREGUARD.read(labels) and port == cluster.data_path_port:
+        raise WIREGUARD_PORT.error(f"overlay networks use UDP port {port}: choose another")
+    is_in_use = state.phase.carries_traffic or state.previous_phase.carries_traffic
+    if is_in_use and port != WIREGUARD_PORT.read(cluster.spec.Labels):
+        raise Conflict(
+            "WireGuard's port cannot change while traffic uses it: run `skep wireguard disable`, "
+            f"and then `skep wireguard enable --port {port}`"
+        )
+
+
+def check_releases(nodes: Iterable[Node]) -> None:
+    """Refuse WireGuard while a node, even one that is down, runs a release without it."""
+    if old := [n.display_name for n in nodes if needs_interface(n) and not has_engine_0_4(n)]:
+        raise Conflict(
+            "WireGuard needs Skep 0.4.0 or later on every node: upgrade or remove "
+            + join_escaped_names(old)
+        )
