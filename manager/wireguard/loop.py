@@ -117,18 +117,18 @@ class WireGuardLoop(StatelessController):
         feed, member = self._feeds.get(node_id), self._store.view().nodes.require(node_id).wireguard
         if feed is None or member is None:
             return
-        keys = report.PublicKey, report.NextPublicKey
+        keys, is_key_refused = (report.PublicKey, report.NextPublicKey), False
         if report.PublicKey and keys != (member.public_key, member.next_public_key):
             try:
                 await self._store.update(partial(self._store_keys, node_id, report))
             except (InvalidArgument, Conflict) as error:
                 report = replace(report, Error=error.message, Implementation="")
+                is_key_refused = True
             else:
                 log.info("wireguard.keys_announced", node_id=node_id, is_rotating=bool(keys[1]))
         report = replace(report, Version=min(report.Version, self._table.version))
-        feed.report = build_node_report(
-            self._store.view(), report, feed.report, self._clock.now_s()
-        )
+        checked = build_node_report(self._store.view(), report, feed.report, self._clock.now_s())
+        feed.report = replace(checked, is_key_refused=is_key_refused)
         self._round_due.set()
 
     def _store_keys(self, node_id: str, report: WireGuardReport, tx: Transaction) -> None:

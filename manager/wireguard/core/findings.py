@@ -57,6 +57,7 @@ def check_wireguard(
         message = describe_unreachable(pair, port)
         yield _CLUSTER.report(level, "wireguard-unreachable", message, _COMMAND)
     yield from _check_refused_nodes(view, observed)
+    yield from _check_refused_keys(view, observed)
     if phase is Phase.ON:
         yield from _check_down_nodes(members)
 
@@ -75,6 +76,13 @@ def _check_refused_nodes(view: View, observed: Observed) -> Iterator[Finding]:
         )
         subject = FindingSubject("node", get_node_name(view, node_id))
         yield subject.report(Level.ERROR, "wireguard-unsupported", message, "skep node ls")
+
+
+def _check_refused_keys(view: View, observed: Observed) -> Iterator[Finding]:
+    refused = (item for item in observed.reports.items() if item[1].is_key_refused)
+    for node_id, report in islice(refused, _MAX_FINDINGS):
+        subject = FindingSubject("node", get_node_name(view, node_id))
+        yield subject.report(Level.ERROR, "wireguard-key-refused", report.content.Error, _COMMAND)
 
 
 def _check_down_nodes(members: Members) -> Iterator[Finding]:

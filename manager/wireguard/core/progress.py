@@ -58,18 +58,19 @@ def is_connected(members: Members, observed: Observed) -> bool:
 
 def is_encrypted(cluster: Cluster, members: Members, observed: Observed) -> bool:
     """Return whether no node that may carry traffic sends or accepts it outside WireGuard."""
-    return cluster.wireguard.phase is Phase.ON and all(
-        member.is_down or (member.stored.is_encrypted and id_ not in observed.refused)
-        for id_, member in members.items()
-    )
+    return cluster.wireguard.phase is Phase.ON and not _list_unencrypted(members, observed)
+
+
+def _list_unencrypted(members: Members, observed: Observed) -> list[Member]:
+    up = (member for member in members.values() if not member.is_down)
+    return [m for m in up if not m.stored.is_encrypted or m.node.id in observed.refused]
 
 
 def explain_switch(cluster: Cluster, members: Members, observed: Observed) -> list[str]:
     """Return what the switch waits for; [] if it is complete."""
     phase, is_enabled = cluster.wireguard.phase, WIREGUARD.read(cluster.spec.Labels)
     if is_enabled and phase is Phase.ON:
-        late = [m for m in members.values() if not m.is_down and not m.stored.is_encrypted]
-        return _explain_unconfirmed(late, observed, "the phase on")
+        return _explain_unconfirmed(_list_unencrypted(members, observed), observed, "the phase on")
     if not is_enabled and phase is Phase.OFF:
         return []
     unconfirmed = list_unconfirmed(members, observed, observed.settings_version)

@@ -26,6 +26,7 @@ class NodeReport(Struct, frozen=True):
 
     content: WireGuardReport
     unreachable_since_s: Mapping[str, float] = {}
+    is_key_refused: bool = False  # the report's error is then the leader's
 
 
 class Observed(Struct, frozen=True, kw_only=True):
