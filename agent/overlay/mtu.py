@@ -17,6 +17,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.addresses import Interface
+from agent.ports.wireguard import WireGuardDevice
 from engine.core.overlay.addressing import TunnelAddressing
 from engine.core.overlay.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.networks.record import NetworkRecord
@@ -25,7 +26,6 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.path_mtu import get_inner_mtu, get_route_mtu, set_link_mtu
 from engine.overlay.record import has_explicit_mtu
 from engine.paths.report import list_broken_paths
-from engine.wireguard.service import WireGuard
 from skep.api.errors import SkepError
 from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
 from skep.process.clock import Clock
@@ -55,7 +55,7 @@ class MtuTracker:
         clock: Clock,
         list_interfaces: Callable[[], Awaitable[list[Interface]]],
         get_addresses: Callable[[], Sequence[str]],
-        wireguard: WireGuard,
+        wireguard: WireGuardDevice,
     ) -> None:
         self._env = env
         self._clock = clock

@@ -22,6 +22,11 @@ class WireGuardDevice(Protocol):
         """Either "kernel" or "wireguard-go"; "" without an interface."""
         ...
 
+    @property
+    def mtu(self) -> int:
+        """The size of the largest packet that fits the paths to all peers; 0 while it is off."""
+        ...
+
     def list_peers(self) -> tuple[WireGuardPeerStatus, ...]:
         """Return the status of each peer."""
         ...

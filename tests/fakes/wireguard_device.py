@@ -26,6 +26,7 @@ class FakeWireGuardDevice:
         self.config: WireGuardConfig | None = None
         self.traffic: WireGuardConfig | None = None
         self.implementation = ""
+        self.mtu = 0
         self.error: SkepError | None = None
         self.blocked: set[str] = set()
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from ipaddress import ip_address
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,9 +15,9 @@ from engine.overlay.networks import put_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
 from skep.api.types.node_health import BrokenPath, PathFault
-from skep.process.notifier import Notifier
 from tests.fakes.clock import FakeClock
 from tests.fakes.node import Daemon, Machine
+from tests.fakes.wireguard_device import FakeWireGuardDevice
 from tests.unit.engine.overlay.test_update import COMPLETE_UPDATE, VNIS, ingress_network
 
 ADDRESS = "192.0.2.1"
@@ -33,7 +32,7 @@ class MtuHarness:
         self.env = self.daemon.overlay
         self.clock = FakeClock()
         self.interface_mtu = 1500
-        self.wireguard = SimpleNamespace(mtu=0, changed=Notifier())
+        self.wireguard = FakeWireGuardDevice()
         self.follower = MtuTracker(
             self.env, self.clock, self._list_interfaces, lambda: [ADDRESS], self.wireguard
         )
