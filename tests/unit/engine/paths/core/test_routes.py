@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from engine.paths.core.routes import PathKey, ProbedNetwork, list_paths
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import Member, probe_partner_id
@@ -70,3 +72,16 @@ def test_gateway_is_the_source_on_a_node_without_tasks() -> None:
     members = {gateway_id("a"): "10.1.0.9", "b-task": "10.1.0.2"}
 
     assert list_routes(network("app", members)) == {PLAIN: [("10.1.0.9", "10.1.0.2")]}
+
+
+def test_machine_behind_a_router_may_share_its_address_with_another_node() -> None:
+    members = {**APP, "c-task": "10.1.0.3", "d-task": "10.1.0.4"}
+    direct = {"a": "192.168.1.5", "b": "192.168.1.5", "c": "192.0.2.3", "d": "192.0.2.4"}
+
+    paths = list_paths("a", [replace(network("app", members), direct_addresses=direct)])
+
+    assert [(spec.direct_address, spec.has_own_address) for spec in paths.values()] == [
+        ("192.168.1.5", False),
+        ("192.0.2.3", True),
+        ("192.0.2.4", True),
+    ]
