@@ -30,6 +30,8 @@ MODULES_WITHOUT_RESPONSES = {
     "stack_builds",  # except its plans, which FIELD_CLASSES lists
     "usage",
     "volume_steps",
+    "wireguard",
+    "wireguard_sync",
 }
 """The messages between Skep's processes."""
 MODULES_FOR_ADMINISTRATORS = {"cluster_backups", "identity", "plugins"}
