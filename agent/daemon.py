@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import structlog
 import uvloop
@@ -48,6 +49,7 @@ from skep.dashboard.hosted.app import HostedDashboard
 from skep.process.clock import SystemClock
 from skep.process.logs import configure_logging
 from skep.process.malloc import limit_malloc_arenas
+from skep.process.recent_logs import DAEMON, get_recent_log_path
 from skep.process.tasks import cancel
 from skep.process.version import installed_version
 from skep.registry import config_file
@@ -68,7 +70,8 @@ def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
 
     Errors:  SkepError if the daemon cannot start; all resources are released first.
     """
-    _set_up_logs(initial_config)
+    _configure_logging(initial_config)
+    _log_warnings(initial_config)
     faulthandler.enable()  # a crash in C code would otherwise leave no trace
     os.environ.update(initial_config.proxies)  # read by outbound calls and by `docker info`
     # Otherwise gRPC runs its fork handlers for every child process that the daemon starts.
@@ -83,6 +86,7 @@ def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
         write_pid_file(config.pidfile),
     ):
         os.environ[EXEC_ROOT_VARIABLE] = str(config.settings.exec_root)
+        _configure_logging(config, config.settings.exec_root)  # only now is the directory ours
         write_origin(config.settings.data_root, config.origin)
         listeners = listen(config.addresses, config.access)
         _warn_if_clients_unverified(config, listeners)
@@ -244,7 +248,8 @@ async def _reload(
         log.error("daemon.reload_failed", error=error.message)  # noqa: TRY400 - the message says it all
     else:
         live_settings.current = apply_reload(live_settings.current, new_config.settings)
-        _set_up_logs(new_config)
+        _configure_logging(new_config, live_settings.current.exec_root)
+        _log_warnings(new_config)
         if tls is not None:
             tls.request_reload(new_config.access.tls)
         await _write_registry_settings(live_settings.current)
@@ -262,8 +267,13 @@ async def _write_registry_settings(settings: Settings) -> None:
         log.warning("daemon.registry_settings_not_shared", path=str(path), error=error.strerror)
 
 
-def _set_up_logs(config: DaemonConfig) -> None:
-    """Set up logging, and log the warnings about the configuration."""
-    configure_logging("debug" if config.settings.debug else config.log_level, config.log_format)
+def _configure_logging(config: DaemonConfig, exec_root: Path | None = None) -> None:
+    """Set up logging; with `exec_root`, also keep the last events there."""
+    level = "debug" if config.settings.debug else config.log_level
+    recent_log = None if exec_root is None else get_recent_log_path(exec_root, DAEMON)
+    configure_logging(level, config.log_format, recent_log)
+
+
+def _log_warnings(config: DaemonConfig) -> None:
     for warning in config.warnings:
         log.warning("daemon.odd_configuration", reason=warning)

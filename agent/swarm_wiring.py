@@ -30,6 +30,8 @@ from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import is_control_available
 from agent.data import routes as data_routes
 from agent.data.sizes import VolumeMeter
+from agent.diagnostics import routes as diagnostics_routes
+from agent.diagnostics.report import DiagnosticsEnv
 from agent.health.disks import read_space
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
@@ -74,6 +76,7 @@ ROUTERS = (
     auth_routes.router,
     cluster_restore.router,
     data_routes.router,
+    diagnostics_routes.router,
     image_routes.router,
     kept_log_routes.router,
     node_routes.router,
@@ -210,6 +213,13 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
         prestart_manager=launcher.prestart_manager,
     )
     app.state.swarm_env = env
+    app.state.diagnostics = DiagnosticsEnv(
+        config=swarm.config,
+        system=engine.system,
+        containers=engine.containers,
+        list_problems=partial(node_routes.list_problems, env),
+        list_differences=partial(network_routes.list_differences, app.state.node_networks),
+    )
     _install_routes(swarm, app, engine, clock)
     return env
 

@@ -13,6 +13,7 @@ import faulthandler
 import gc
 import os
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -22,9 +23,11 @@ import uvloop
 from manager.overload.stop import exit_without_finalization, stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
 from skep.api.errors import SkepError
+from skep.api.plugins.names import EXEC_ROOT_VARIABLE
 from skep.process.gc_tuning import freeze_imports
 from skep.process.logs import configure_logging
 from skep.process.manager_exit import EXIT_CODE_REMOVED
+from skep.process.recent_logs import MANAGER, get_recent_log_path
 from skep.process.tasks import unwrap_group
 
 if TYPE_CHECKING:
@@ -40,7 +43,9 @@ _SWITCH_INTERVAL_S = 0.0005
 def main() -> int:
     """Run a manager until it exits; return the exit code."""
     options = parse_options(sys.argv[1:])
-    configure_logging(options.log_level, options.log_format)
+    exec_root = os.environ.get(EXEC_ROOT_VARIABLE)  # set by the node's daemon
+    recent_log = get_recent_log_path(Path(exec_root), MANAGER) if exec_root else None
+    configure_logging(options.log_level, options.log_format, recent_log)
     faulthandler.enable()  # a crash in C code would otherwise leave no trace
     os.umask(0o077)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)

@@ -22,6 +22,7 @@ from manager.data.moves import routes as volume_moves
 from manager.data.operations import routes as volume_operations
 from manager.data.operations.queries import DataEnv
 from manager.data.restores import routes as volume_restores
+from manager.diagnostics import routes as diagnostics
 from manager.gateway import routes as gateway
 from manager.gateway_logs import routes as gateway_logs
 from manager.identity import routes as identity
@@ -73,6 +74,7 @@ ROUTERS = (
     access_routes.router,
     autoscalers.router,
     claims.router,
+    diagnostics.router,
     events.router,
     gateway.router,
     identity.router,

@@ -8,7 +8,6 @@ from typing import Any
 
 from msgspec import inspect
 
-from manager.swarm.status import ClusterStatus
 from skep.api.types import (
     access,
     audit,
@@ -30,6 +29,7 @@ from skep.api.types import (
     volume_listing,
     volume_operations,
 )
+from skep.api.types.cluster_status import ClusterStatus
 
 TARGET = Path(__file__).parents[1] / "skep/dashboard/web/src/api/types.ts"
 

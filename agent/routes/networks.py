@@ -110,9 +110,14 @@ async def prune_networks(
 @router.get("/skep/networks/differences", openapi_extra=describe(list[str]))
 async def get_differences(env: Networks) -> JsonResponse:
     """Compare the node's overlay networks with the state that the managers sent."""
+    return JsonResponse(await list_differences(env))
+
+
+async def list_differences(env: NodeNetworksEnv) -> list[str]:
+    """Return a line for each difference between the overlay networks and the managers' state."""
     interfaces, addressing = await env.list_interfaces(), env.overlay.state.addressing
     mtu_problems = diagnose_mtu(env.overlay.store.all(), interfaces, addressing)
-    return JsonResponse(await diagnose(env.overlay) + mtu_problems)
+    return await diagnose(env.overlay) + mtu_problems
 
 
 @router.get("/networks/{ref:path}")

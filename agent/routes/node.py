@@ -41,12 +41,17 @@ _AUDIT_PARAMETERS = {
 async def get_node_health(request: Request, query: Query) -> JsonResponse:
     """List the problems detected on this node. With `probe`, test its tunnels first."""
     env: SwarmEnv = request.app.state.swarm_env
+    return JsonResponse(NodeDiagnosis(await list_problems(env, query.boolean("probe"))))
+
+
+async def list_problems(env: SwarmEnv, should_probe_paths: bool) -> list[Finding]:
+    """Return the problems that the node detects without a manager."""
     if (node := env.membership.node) is None:
-        return JsonResponse(NodeDiagnosis([]))
+        return []
     problems, manager_problems = await asyncio.gather(
-        node.diagnose(should_probe_paths=query.boolean("probe")), _check_local_manager(env)
+        node.diagnose(should_probe_paths=should_probe_paths), _check_local_manager(env)
     )
-    findings = [
+    return [
         Finding(
             Level=FindingLevel.ERROR if problem.is_error else FindingLevel.WARNING,
             Reason=problem.reason,
@@ -57,7 +62,6 @@ async def get_node_health(request: Request, query: Query) -> JsonResponse:
         )
         for problem in (*manager_problems, *problems)
     ]
-    return JsonResponse(NodeDiagnosis(findings))
 
 
 async def _check_local_manager(env: SwarmEnv) -> list[NodeProblem]:

@@ -21,12 +21,13 @@ from manager.state.backup_codec import BackupHeader
 from manager.state.queries.compatibility import get_level
 from manager.swarm.inspect import describe_swarm, inspect_swarm, reveal_unlock_key
 from manager.swarm.leave import leave
-from manager.swarm.status import ClusterStatus, get_cluster_status
+from manager.swarm.status import get_cluster_status
 from manager.swarm.update import RotationFlags, set_level, update_swarm
 from skep.api.compatibility import Compatibility
 from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.swarm_errors import SwarmNotLocked
+from skep.api.types.cluster_status import ClusterStatus
 from skep.api.types.swarm import SwarmSpec
 from skep.process.tasks import run_to_completion
 

@@ -4,62 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
-from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.raft.core.managers import RaftMember
 from manager.raft.member_status import RaftMemberStatus
 from manager.routing.env import ManagerEnv
 from skep.api.errors import SkepError
-
-
-class ManagerReport(Struct, frozen=True, kw_only=True):
-    """The status of one manager. If it is unreachable, the numbers are 0 and `Error` says why.
-
-    Lag:     the highest commit index of all managers, minus this manager's applied index.
-    Schema:  the newest schema of the cluster's state that this manager can read.
-    AutoUnlockError:  why this manager might not unlock itself after its next restart.
-    LagSeconds:  the queueing delay on this manager.
-    RoundTripSeconds:  the round-trip time between this manager and the leader.
-    IsLinkSaturated:  replication is limited by the bandwidth from the leader to this manager.
-    DeposedSecondsAgo:  the age of each recent involuntary loss of leadership by this manager.
-    """
-
-    NodeID: str
-    Hostname: str
-    Address: str
-    RaftID: int
-    IsLeader: bool
-    IsVoter: bool
-    IsReachable: bool
-    Term: int = 0
-    CommitIndex: int = 0
-    AppliedIndex: int = 0
-    Lag: int = 0
-    Version: str = ""
-    Schema: int = 0
-    AutoUnlockError: str = ""
-    LagSeconds: float = 0.0
-    IsOverloaded: bool = False
-    RoundTripSeconds: float = 0.0
-    IsLinkSaturated: bool = False
-    DeposedSecondsAgo: list[float] = field(default_factory=list)
-    Error: str = ""
-
-
-class ClusterStatus(Struct, frozen=True, kw_only=True):
-    """The status of all managers. `LeaderID` is the leader's node id, or "" if there is none.
-
-    Schema:  the current schema of the cluster's state.
-    """
-
-    ClusterID: str
-    NodeID: str
-    LeaderID: str
-    Term: int
-    HasQuorum: bool
-    Schema: int
-    Members: list[ManagerReport]
+from skep.api.types.cluster_status import ClusterStatus, ManagerReport
 
 
 async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:

@@ -108,7 +108,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("run", "skep.client.commands.run:RUN", "run a command in a one-off task of a service, or start a job now"),
         Entry("port-forward", "skep.client.commands.port_forward:PORT_FORWARD", "forward local ports to a task on any node"),
 
-        Entry("doctor", "skep.client.commands.doctor:DOCTOR", "diagnose a node"),
+        Entry("doctor", "skep.client.commands.doctor:DOCTOR", "diagnose a node, or write an archive for a bug report"),
 
         Entry("network", "", "diagnose overlay networks"),
         Entry("network doctor", "skep.client.commands.doctor:NETWORK_DOCTOR", "compare a node's overlay networks with the managers' state"),

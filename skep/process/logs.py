@@ -9,10 +9,15 @@ from __future__ import annotations
 import logging
 import os
 import sys
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
 
 import structlog
 
+from skep.process.log_records import build_log_record
 from skep.process.printable import escape_control_characters
+from skep.process.recent_logs import append_log_record
 
 _LEVELS = {
     "debug": logging.DEBUG,
@@ -24,10 +29,11 @@ _LEVELS = {
 _SYSLOG_PRIORITIES = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2}
 
 
-def configure_logging(level: str, log_format: str) -> None:
+def configure_logging(level: str, log_format: str, recent_log: Path | None = None) -> None:
     """Set the minimum log level and the output format. May be called again to reconfigure.
 
     Libraries that use the standard `logging` module log only warnings and errors.
+    `recent_log` is a file for a copy of the last events: see `recent_logs.py`.
     """
     threshold = _LEVELS[level]
     renderer: structlog.typing.Processor
@@ -47,6 +53,7 @@ def configure_logging(level: str, log_format: str) -> None:
         processors=[
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
+            *([partial(_copy_event, recent_log)] if recent_log else []),
             *processors,
             renderer,
         ],
@@ -55,6 +62,36 @@ def configure_logging(level: str, log_format: str) -> None:
         cache_logger_on_first_use=False,
     )
     logging.basicConfig(level=max(threshold, logging.WARNING), stream=sys.stderr, force=True)
+    if recent_log:
+        logging.getLogger().addHandler(_CopyHandler(recent_log))
+
+
+def _copy_event(
+    path: Path, _logger: object, _method: str, event: structlog.typing.EventDict
+) -> structlog.typing.EventDict:
+    fields = dict(event)
+    time, level, name = (fields.pop(key, "") for key in ("timestamp", "level", "event"))
+    error = fields.pop("exc_info", None)
+    if not isinstance(error, BaseException):
+        error = sys.exception() if error else None
+    append_log_record(path, build_log_record(time, level, name, fields, error))
+    return event
+
+
+class _CopyHandler(logging.Handler):
+    """Copies the records of libraries, such as asyncio's about a failed task."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__()
+        self._path = path
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Append a record to the recent log."""
+        time = f"{datetime.fromtimestamp(record.created, UTC):%FT%T.%fZ}"
+        fields = {"logger": record.name, "message": record.msg}
+        error = record.exc_info[1] if record.exc_info else None
+        copy = build_log_record(time, record.levelname.lower(), "library.log", fields, error)
+        append_log_record(self._path, copy)
 
 
 def _is_journal() -> bool:

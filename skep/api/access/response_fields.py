@@ -108,6 +108,10 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "TaskStats": classify("Service ServiceID Stack Node NodeID"),
         "StatsPage": classify("Items CollectedSince"),
     },
+    "skep.api.types.cluster_status": {
+        "ManagerReport": classify("NodeID Hostname Address Version", AutoUnlockError=MESSAGE, Error=MESSAGE),
+        "ClusterStatus": classify("ClusterID NodeID LeaderID"),
+    },
     "skep.api.types.cluster_volumes": {
         "TypeMount": classify("FsType MountFlags"),
         "VolumeAccessMode": classify("Scope Sharing"),
@@ -459,10 +463,6 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "engine.containers.remove": {
         "ContainerPruneResponse": classify("ContainersDeleted"),
-    },
-    "manager.swarm.status": {
-        "ManagerReport": classify("NodeID Hostname Address Version", AutoUnlockError=MESSAGE, Error=MESSAGE),
-        "ClusterStatus": classify("ClusterID NodeID LeaderID"),
     },
     "skep.registry.core.manifest": {
         "OciPlatform": classify("architecture os os_version os_features variant"),

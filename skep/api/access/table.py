@@ -109,6 +109,8 @@ SKEP_OPERATIONS: Final = (
     Operation("TraefikConfiguration", "GET /cluster/traefik", "list", "service", MANAGER, level=FILTERED),
     Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT, level=PUBLIC),
     Operation("NodeHealthInspect", "GET /skep/health", "inspect", "node", DAEMON, level=CLUSTER),
+    Operation("NodeDiagnostics", "GET /skep/diagnostics", "export", "node", EVERY_NODE),
+    Operation("ClusterDiagnostics", "GET /cluster/diagnostics", "export", "cluster", MANAGER_LOCAL, STREAM),
     Operation("NetworkDifferences", "GET /skep/networks/differences", "inspect", "network", DAEMON, level=CLUSTER),
 
     Operation("NodeDrain", "POST /nodes/{id}/drain", "update", "node", LEADER, since=_DRAINS),

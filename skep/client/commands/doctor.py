@@ -5,7 +5,9 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+import time
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import ParamSpec
 
 from msgspec import Struct
@@ -15,7 +17,7 @@ from skep.api.errors import SkepError
 from skep.api.types.gateway import GatewayStatus
 from skep.api.types.overview import Finding, FindingLevel, Overview
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
-from skep.client.command import Command
+from skep.client.command import Command, UsageError
 from skep.client.command_table import import_node_module
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
 from skep.client.connection.node import fetch_node_problems, is_change_disabled
@@ -32,9 +34,11 @@ from skep.client.core.diagnosis import (
 )
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
-from skep.client.output.terminal import colored, print_warning, print_warnings
+from skep.client.output.terminal import colored, print_lines, print_warning, print_warnings
 
 P = ParamSpec("P")
+
+_MAX_WARNINGS = 50
 
 
 class DoctorReport(Struct, frozen=True):
@@ -47,7 +51,43 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser, quiet_help="print only the problems")
 
 
+def _add_doctor_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_arguments(parser)
+    parser.add_argument(
+        "--bundle",
+        nargs="?",
+        const="",
+        metavar="FILE",
+        help="write an archive for a bug report, from all nodes and without secrets "
+        "(default: skep-bundle-TIME.tar.gz)",
+    )
+
+
+def _write_bundle(args: argparse.Namespace) -> int:
+    from skep.client.bundle.write import write_bundle  # noqa: PLC0415 - slow to import
+
+    if args.format:
+        raise UsageError("--bundle writes an archive, so it takes no --format")
+    if args.bundle == "-":
+        raise UsageError("--bundle cannot write to the standard output: give the name of a file")
+    path = Path(args.bundle or time.strftime("skep-bundle-%Y%m%d-%H%M%S.tar.gz"))
+    archive = write_bundle(connect(args), path)
+    for part, reason in archive.missing[:_MAX_WARNINGS]:
+        print_warning(f"missing: {part}: {reason}")
+    if (more_count := len(archive.missing) - _MAX_WARNINGS) > 0:
+        print_warning(f"{more_count} more parts are missing: see index.json in the archive")
+    node_count = sum(name.endswith("/node.json") for name in archive.sizes)
+    summary = (
+        f"Wrote {path}, with the reports of {node_count} node{'' if node_count == 1 else 's'}. "
+        "It has names and addresses: read it before you share it."
+    )
+    print_lines([str(path) if args.quiet else summary])
+    return ExitCode.OK
+
+
 def _run_doctor(args: argparse.Namespace) -> int:
+    if args.bundle is not None:
+        return _write_bundle(args)
     api = connect(args)
     try:
         problems = _diagnose(api)
@@ -188,9 +228,15 @@ DOCTOR = Command(
     description="Check a running node: its swarm session, managers, HTTP gateway, secrets and "
     "networks; on the node itself, also its disk and certificate. It sends packets to the managers "
     "and through the tunnels, and works without managers. Print a line for each problem, "
-    "and exit with 1 if there is any.",
-    examples=("skep doctor", "skep doctor -H ssh://admin@node2 --format json"),
-    add_arguments=_add_arguments,
+    "and exit with 1 if there is any.\n\n"
+    "With --bundle, write an archive for a bug report instead. On a manager it covers all nodes. "
+    "It names the parts that are missing, and exits with 0 if it has written the archive.",
+    examples=(
+        "skep doctor",
+        "skep doctor -H ssh://admin@node2 --format json",
+        "skep doctor --bundle report.tar.gz",
+    ),
+    add_arguments=_add_doctor_arguments,
     run=_run_doctor,
 )
 NETWORK_DOCTOR = Command(

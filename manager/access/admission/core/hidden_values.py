@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.access.field_plans import find_field_class
+from skep.api.access.field_classes import find_field_class
 from skep.api.access.redaction import HIDDEN, hide_env_values
 from skep.api.access.visibility import PUBLIC, VARIABLES
 from skep.api.errors import InvalidArgument

@@ -8,8 +8,9 @@ from manager.monitoring.prometheus import PrometheusMetrics
 from manager.raft.member_status import RaftMemberStatus
 from manager.routing.env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
-from manager.swarm.status import ClusterStatus, get_cluster_status
+from manager.swarm.status import get_cluster_status
 from skep.api.errors import Unavailable
+from skep.api.types.cluster_status import ClusterStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster

@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from skep.api import types as api_types
-from skep.api.access.field_plans import find_field_class, has_text, iter_leaf_types
+from skep.api.access.field_classes import find_field_class, has_text, iter_leaf_types
 from skep.api.access.redaction import HIDDEN
 from skep.api.access.redactor import hide_values
 from skep.api.access.response_fields import FIELD_CLASSES, OBJECT_KINDS
@@ -34,7 +34,7 @@ MODULES_WITHOUT_RESPONSES = {
     "wireguard_sync",
 }
 """The messages between Skep's processes."""
-MODULES_FOR_ADMINISTRATORS = {"cluster_backups", "identity", "plugins"}
+MODULES_FOR_ADMINISTRATORS = {"cluster_backups", "diagnostics", "identity", "plugins"}
 TYPES_OUTSIDE_RESPONSES = {
     *("AssignedVolume", "VolumeReport", "User", "Credential", "ProviderMetadata"),  # internal
     *("AuthConfig", "ContentVersion", "GroupChange", "LoadManifestItem"),  # parts of requests

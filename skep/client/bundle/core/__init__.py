@@ -1,0 +1,1 @@
+"""Decide which text a bundle may have."""

@@ -1,0 +1,54 @@
+"""Read the phrases that a bundle's messages may keep: Skep's own, and those of the system."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from skep.client.bundle.core.messages import WordPair, list_word_pairs, split_phrase
+
+_INSTALL_DIR: Final = Path(__file__).parents[3]
+_PACKAGES: Final = ("agent", "engine", "manager", "skep")
+# Frequent errors of runc, the resolver, TLS, gRPC and Python.
+_FOREIGN_PHRASES: Final = (
+    "open UDP port {}",  # Skep's own, but put together from two literals
+    "runc create failed: unable to start container process: error during container init: exec",
+    "executable file not found in $PATH",
+    "error mounting {} to rootfs at {}",
+    "Errno {} Connect call failed",
+    "Cannot connect to host {}",
+    "Temporary failure in name resolution",
+    "Name or service not known",
+    "certificate verify failed: unable to get local issuer certificate has expired",
+    "failed to connect to all addresses; last error",
+    "Deadline Exceeded",
+    "Socket closed",
+    "Task exception was never retrieved",
+    "unhandled errors in a TaskGroup",
+    "NoneType object has no attribute",
+    "list index out of range",
+    "database is locked",
+    "database disk image is malformed",
+)
+
+
+@cache
+def read_word_pairs() -> frozenset[WordPair]:
+    """Return the pairs of words in this installation's messages, and in the system's errors."""
+    return frozenset(_iter_word_pairs())
+
+
+def _iter_word_pairs() -> Iterator[WordPair]:
+    for phrase in (*_FOREIGN_PHRASES, *map(os.strerror, errno.errorcode)):
+        yield from split_phrase(phrase)
+    for package in _PACKAGES:
+        for directory, subdirectories, names in os.walk(_INSTALL_DIR / package):
+            if "__init__.py" not in names:
+                subdirectories.clear()  # the dashboard's files
+            for name in names:
+                if name.endswith(".py"):
+                    yield from list_word_pairs(Path(directory, name).read_text("utf-8"))
