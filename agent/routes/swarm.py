@@ -16,6 +16,8 @@ from skep.api.http.bodies import EmptyResponse, JsonResponse, body
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Depends, Router
+from skep.api.labels.check import normalize_labels
+from skep.api.labels.table.wireguard import WIREGUARD
 from skep.api.newer_fields import without_newer_fields
 from skep.api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
 from skep.api.versions import get_api_version
@@ -45,6 +47,8 @@ async def init_swarm(
     )
     for warning in warnings:
         log.warning("swarm.option_ignored", reason=warning)
+    if WIREGUARD.read(normalize_labels(swarm_request.Spec).Labels):
+        await request.app.state.check_wireguard_support()
     return JsonResponse(await init(env, swarm_request))
 
 

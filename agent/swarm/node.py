@@ -178,6 +178,11 @@ class SwarmNode:
         return self._env.overlays
 
     @property
+    def has_wireguard(self) -> bool:
+        """Whether the node has set up WireGuard."""
+        return self._env.wireguard.is_configured
+
+    @property
     def health(self) -> HealthMonitor:
         """The node's health monitor."""
         return self._env.health

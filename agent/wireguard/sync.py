@@ -60,6 +60,11 @@ class WireGuardSync:
         self._applied_version = 0
         self._error = ""
 
+    @property
+    def is_configured(self) -> bool:
+        """Whether the interface has a configuration, from this daemon or an earlier one."""
+        return self._device.config is not None
+
     def set_enabled(self, *, is_enabled: bool) -> None:
         """Record whether the cluster has WireGuard."""
         if is_enabled != self._is_enabled:

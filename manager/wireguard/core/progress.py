@@ -37,10 +37,15 @@ def iter_unreachable_pairs(
     broken_ids = {member.node.id for member in list_broken(members, observed)}
     working = {id_ for id_, member in members.items() if not member.is_down} - broken_ids
     seen: set[frozenset[str]] = set()
+    latest_s = observed.now_s - min_age_s
     for node_id in sorted(working & observed.reports.keys()):
-        for peer_id, since_s in observed.reports[node_id].unreachable_since_s.items():
+        since_s = observed.reports[node_id].unreachable_since_s
+        # While the interfaces come up, every node lists every other.
+        if min(since_s.values(), default=latest_s) > latest_s:
+            continue
+        for peer_id in sorted(since_s.keys() & working):
             pair = frozenset((node_id, peer_id))
-            if peer_id in working and observed.now_s - since_s >= min_age_s and pair not in seen:
+            if since_s[peer_id] <= latest_s and pair not in seen:
                 seen.add(pair)
                 yield members[node_id], members[peer_id]
 

@@ -17,7 +17,7 @@ from skep.client.exit_codes import ExitCode
 from skep.client.machines.plan import ask, can_ask
 from skep.client.output.formats import add_format_flags, format_table, print_object
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_lines, print_warning
+from skep.client.output.terminal import print_lines, print_warning, print_warnings
 from skep.client.times import format_age_s
 from skep.client.waiting import add_detach_flag, add_timeout_flag, wait
 
@@ -39,6 +39,15 @@ def _format_status(status: WireGuardStatus) -> Iterator[str]:
         yield ""
         yield from format_table([_HEADINGS, *(_format_row(node, names) for node in status.Nodes)])
         yield from (f"{node.Name}: {node.Error}" for node in status.Nodes if node.Error)
+        yield from _describe_late_nodes(status)
+
+
+def _describe_late_nodes(status: WireGuardStatus) -> Iterator[str]:
+    for node in status.Nodes:
+        if node.IsDown and not node.IsReady and not node.Error:
+            yield f"{node.Name} is down, and switches to WireGuard when it returns"
+        elif node.IsDown and node.IsRotating:
+            yield f"{node.Name} is down, and keeps its old key until it returns"
 
 
 def _summarize(status: WireGuardStatus) -> str:
@@ -130,7 +139,10 @@ def _add_rotate_arguments(parser: argparse.ArgumentParser) -> None:
 def _rotate(args: argparse.Namespace) -> ExitCode:
     api = connect(args)
     status = api.post(f"{_PATH}/rotate", WireGuardStatus, query={"node": args.nodes})
-    return _wait(args, api, status, "the rotation continues", success="the keys are rotated")
+    success = "the keys of the nodes that are up are rotated"
+    if not any(node.IsDown and node.IsRotating for node in status.Nodes):
+        success = "the keys are rotated"
+    return _wait(args, api, status, "the rotation continues", success)
 
 
 def _wait(
@@ -160,9 +172,7 @@ def _wait(
     exit_code = wait(args, poll, on_timeout=on_timeout)
     if exit_code is ExitCode.OK:
         print_lines([success or _summarize(status)])
-        for node in status.Nodes:
-            if node.IsDown and (node.IsRotating or not node.IsReady):
-                print_warning(f"{node.Name} is down, and follows when it returns")
+        print_warnings(_describe_late_nodes(status))
     return exit_code
 
 

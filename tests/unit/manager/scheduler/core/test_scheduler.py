@@ -11,8 +11,8 @@ from manager.scheduler.core.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
 from manager.scheduler.core.place import CONFIRMED_MESSAGE, Assignment, Unschedulable
 from manager.scheduler.core.recheck import DecisionValidator
 from manager.scheduler.core.scheduler import Scheduler, holds_same_resources
-from manager.state.objects.node import Node
-from manager.state.objects.task import Task
+from manager.state.objects.node import Node, NodeWireGuard
+from manager.state.objects.task import Task, TaskNetwork
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
@@ -549,3 +549,18 @@ def test_retry_of_unschedulable_tasks_can_wait_while_new_tasks_are_placed() -> N
     assert [[decision.task_id for decision in batch] for batch in batches] == [[new_task.id]]
     assert (scheduler.has_work, scheduler.has_new_work) == (True, False)
     assert list(assigned_nodes(decide(scheduler)).values()) == ["n1"]
+
+
+def test_task_with_an_overlay_network_waits_for_the_wireguard_interface() -> None:
+    scheduler, member = Scheduler(), NodeWireGuard(address="251.0.0.1")
+    scheduler.set_node(replace(node("a"), wireguard=member))
+    networks = [TaskNetwork(network_id="net", addresses=["10.9.0.2/24"])]
+    scheduler.set_task(replace(tasks("web", 1)[0], networks=networks), 0)
+    scheduler.set_task(tasks("job", 1)[0], 0)
+    waiting, placed = decide(scheduler)
+    assert "WireGuard does not work yet on 1 node" in waiting.reason
+    assert placed.node_id == "a"
+
+    scheduler.set_node(replace(node("a"), wireguard=replace(member, is_ready=True)))
+
+    assert [decision.node_id for decision in decide(scheduler)] == ["a"]
