@@ -283,6 +283,7 @@ def _create_health_monitor(engine: Engine, clock: Clock, random: RandomSource) -
 
     health = HealthMonitor(clock, random)
     health.add_problem_source("the host's network", engine.keeper.list_problems)
+    health.add_problem_source("the WireGuard interface", engine.wireguard.list_problems)
     health.add_check("the tasks' processes", partial(check_stopped_processes, list_pids))
     health.add_check("paused tasks", partial(check_paused_tasks, engine.containers))
     fetch_gateway_report = EngineOverlay(engine.overlay).gateway_report

@@ -53,6 +53,7 @@ from engine.networks.env import NetworksEnv
 from engine.networks.restore import shut_down as shut_down_networks
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import adopt_gateway
+from engine.overlay.wireguard import restore_wireguard
 from engine.plugins.catalog import PluginCatalog
 from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.host import HostInfo
@@ -178,8 +179,11 @@ async def start(
         resources.push_async_callback(standby.close)
         await standby.adopt()
         resources.push_async_callback(shut_down_networks, env.networks)
+        resources.push_async_callback(engine.wireguard.close)
         resources.push_async_callback(engine.keeper.close)
         await engine.keeper.watch()
+        await engine.wireguard.restore()  # before any tunnel can send
+        restore_wireguard(engine.overlay, engine.wireguard.config)
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
         standby.start()
@@ -246,8 +250,8 @@ async def _create_engine(
         else None,
     )
     server = BuildKitServer(build_env)
-    wireguard = WireGuard(settings)
-    keeper = HostKeeper(overlay, ruleset, clock)
+    wireguard = WireGuard(settings, ruleset, networks.firewall, clock)
+    keeper = HostKeeper(overlay, ruleset, wireguard, clock)
     return Engine(
         containers=containers_env,
         overlay=overlay,

@@ -17,23 +17,34 @@ from engine.adapters.network.netlink_attributes import IFINFOMSG, parse_attribut
 from engine.adapters.network.netlink_watch import OVERFLOW, NetlinkWatch, Notification
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
 from engine.keeper.keeper import Keeper, StateKind
+from skep.api.types.wireguard import WIREGUARD_BLOCK
 
-# The rtnetlink multicast groups: links, then IPv4 and IPv6 addresses, routes and netconf settings.
-_ROUTE_GROUPS = 1, 5, 9, 7, 11, 24, 25
+# The rtnetlink multicast groups: links, then IPv4 and IPv6 addresses, routes and netconf settings,
+# then IPv4 rules.
+_ROUTE_GROUPS = 1, 5, 9, 7, 11, 24, 25, 8
 _XFRM_GROUPS = 3, 4  # states and policies
 _NEW_NETCONF = 80
 _NETCONF_INDEX, _ALL_INTERFACES = 1, struct.pack("=i", -1)
 _NETCONFMSG_BYTES, _RTMSG_BYTES = 4, 12  # struct netconfmsg, struct rtmsg
-_RTA_OIF = 4
+_RTA_DST, _RTA_OIF = 1, 4
 _IFF_UP, _NEW_DEVICE_CHANGE_MASK = 1, 0xFFFFFFFF
 # XFRM_MSG_DELSA, DELPOLICY, UPDPOLICY, FLUSHSA and FLUSHPOLICY.
 _XFRM_CHANGE_TYPES = frozenset({0x11, 0x14, 0x19, 0x1C, 0x1D, OVERFLOW.kind})
 
 
 class HostWatch:
-    """Reads netlink notifications on the event loop. `list_own_links` returns the watched links."""
+    """Reads netlink notifications on the event loop. `list_own_links` returns the watched links.
 
-    def __init__(self, keeper: Keeper, list_own_links: Callable[[], Collection[str]]) -> None:
+    `get_wireguard_link` returns the name of the WireGuard interface, or "" while it is off.
+    """
+
+    def __init__(
+        self,
+        keeper: Keeper,
+        list_own_links: Callable[[], Collection[str]],
+        get_wireguard_link: Callable[[], str] = str,
+    ) -> None:
+        self._get_wireguard_link = get_wireguard_link
         self._keeper = keeper
         self._list_own_links = list_own_links
         self._watches: dict[int, NetlinkWatch] = {}
@@ -68,12 +79,17 @@ class HostWatch:
 
     def _on_route_changes(self, notifications: list[Notification]) -> None:
         has_overflowed = OVERFLOW in notifications
-        if has_overflowed or any(map(_is_global_netconf_change, notifications)):
+        is_forwarding_changed = has_overflowed or any(map(_is_global_netconf_change, notifications))
+        if is_forwarding_changed:
             self._keeper.notify(StateKind.FORWARDING)
         names = set(_iter_disrupted_links(notifications))
         if has_overflowed or (names and not names.isdisjoint(self._list_own_links())):
             self._keeper.notify(StateKind.LINKS)
             self._keeper.notify(StateKind.PARENTS)
+        if (link := self._get_wireguard_link()) and (
+            is_forwarding_changed or link in names or any(map(_removes_guard, notifications))
+        ):
+            self._keeper.notify(StateKind.WIREGUARD)
 
     def _on_ipsec_changes(self, notifications: list[Notification]) -> None:
         if any(notification.kind in _XFRM_CHANGE_TYPES for notification in notifications):
@@ -83,6 +99,13 @@ class HostWatch:
 def _is_global_netconf_change(notification: Notification) -> bool:
     attributes = parse_attributes(notification.payload[_NETCONFMSG_BYTES:])
     return notification.kind == _NEW_NETCONF and (_NETCONF_INDEX, _ALL_INTERFACES) in attributes
+
+
+def _removes_guard(notification: Notification) -> bool:
+    """Return whether a route or a rule for the block of WireGuard addresses was deleted."""
+    destination = _RTA_DST, WIREGUARD_BLOCK.network_address.packed
+    is_deletion = notification.kind in (netlink.DELETE_ROUTE, netlink.DELETE_RULE)
+    return is_deletion and destination in parse_attributes(notification.payload[_RTMSG_BYTES:])
 
 
 def _iter_disrupted_links(notifications: Iterable[Notification]) -> Iterator[str]:

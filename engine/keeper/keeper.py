@@ -34,6 +34,7 @@ class StateKind(StrEnum):
     FORWARDING = "IP forwarding"
     IPSEC = "the IPsec states and policies"
     SANDBOXES = "the containers' networks"
+    WIREGUARD = "the WireGuard interface"
 
 
 # The log event for a successful repair. The event for accept rules does not say "restored", because
@@ -62,6 +63,7 @@ class Keeper:
             kind: RepairHistory(is_error=kind is not StateKind.ACCEPT_RULES) for kind in StateKind
         }
         self._histories[StateKind.SANDBOXES].remedy = "if that does not help, restart the container"
+        self._histories[StateKind.WIREGUARD].reports_failures = False  # WireGuard reports them
         self._unwatched: dict[StateKind, NodeProblem] = {}
         self._tasks: list[asyncio.Task[Never]] = []
 

@@ -21,6 +21,7 @@ from engine.keeper.links import (
 from engine.overlay.encryption import restore_encryption
 from engine.overlay.env import OverlayEnv
 from engine.ports.network import RepairResult
+from engine.wireguard.service import WireGuard
 from skep.api.errors import SkepError
 from skep.process.clock import Clock
 
@@ -28,11 +29,16 @@ from skep.process.clock import Clock
 class HostKeeper(Keeper):
     """The keeper of a node. Call `watch` before the engine sets up its networks, `run` after."""
 
-    def __init__(self, env: OverlayEnv, ruleset: HostRuleset, clock: Clock) -> None:
+    def __init__(
+        self, env: OverlayEnv, ruleset: HostRuleset, wireguard: WireGuard, clock: Clock
+    ) -> None:
         super().__init__(clock)
         self._env = env
         self._ruleset = ruleset
-        self._host_watch = HostWatch(self, partial(list_own_links, env.networks))
+        self._wireguard = wireguard
+        self._host_watch = HostWatch(
+            self, partial(list_own_links, env.networks), lambda: wireguard.interface
+        )
 
     async def watch(self) -> None:
         """Subscribe to the kernel's notifications. Failures are reported as node problems."""
@@ -40,6 +46,7 @@ class HostKeeper(Keeper):
         self._host_watch.watch_links(self._env.links.netlink_port)
         self._env.networks.pending_repairs.on_added = partial(self.notify, StateKind.SANDBOXES)
         self._env.state.encryption.on_use = self._host_watch.watch_ipsec
+        self._wireguard.on_damage = partial(self.notify, StateKind.WIREGUARD)
         listener = RulesetListener(
             partial(self.notify, StateKind.TABLES), partial(self.notify, StateKind.ACCEPT_RULES)
         )
@@ -63,6 +70,7 @@ class HostKeeper(Keeper):
                 StateKind.FORWARDING: partial(restore_forwarding, env.networks),
                 StateKind.IPSEC: partial(restore_encryption, env),
                 StateKind.SANDBOXES: partial(env.networks.pending_repairs.retry, env.store),
+                StateKind.WIREGUARD: self._wireguard.repair,
             }
         )
 

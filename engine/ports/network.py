@@ -293,6 +293,16 @@ class Firewall(Protocol):
         Bridges and veths in `interfaces` are not exempt. Errors: Internal.
         """
 
+    async def open_interface(self, name: str, *, is_forwarding: bool) -> None:
+        """Let the packets from an interface pass the default drop of foreign input chains.
+
+        With `is_forwarding`, they also pass that of forward chains. The caller must filter them.
+        A failure is only logged, since the host's own rules may already accept them.
+        """
+
+    async def close_interface(self, name: str) -> None:
+        """Undo `open_interface`, also that of an earlier daemon."""
+
     async def restore_accept_rules(self) -> RepairResult:
         """Add accept rules for our bridges to foreign forward chains that would drop the traffic.
 

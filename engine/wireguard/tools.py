@@ -24,17 +24,21 @@ def find_program(name: str) -> str | None:
     return shutil.which(name) or shutil.which(name, path=SYSTEM_PATH)
 
 
+def find_wg() -> str:
+    """Return the path of `wg`. Errors: Unsupported."""
+    if program := find_program("wg"):
+        return program
+    raise Unsupported("WireGuard needs the program wg: install the package wireguard-tools")
+
+
 def run_wg(*arguments: str, stdin: str = "") -> str:
     """Run `wg` and return its output, which may contain the private key and must not be logged.
 
     Errors:  Unsupported if it is not installed; WgFailed.
     """
-    program = find_program("wg")
-    if program is None:
-        raise Unsupported("WireGuard needs the program wg: install the package wireguard-tools")
     try:
         result = subprocess.run(
-            [program, *arguments],
+            [find_wg(), *arguments],
             input=stdin,
             capture_output=True,
             text=True,

@@ -26,7 +26,7 @@ from engine.adapters.network.netlink_socket import GET_LINK, NetlinkMessage, Net
 NEW_LINK, DELETE_LINK = 16, 17
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
-NEW_RULE = 32
+NEW_RULE, DELETE_RULE = 32, 33
 LOOPBACK_INDEX = 1
 # struct rtmsg: family, destination and source prefix lengths, TOS, table, protocol, scope, type,
 # flags. The header of a routing rule has the same layout.

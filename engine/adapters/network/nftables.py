@@ -32,7 +32,11 @@ from engine.core.networks.foreign_firewall import (
 )
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.networks.port_isolation import isolation_removal_script, isolation_script
-from engine.core.networks.routing_filter import allow_routing_script, block_routing_script
+from engine.core.networks.routing_filter import (
+    allow_relay_script,
+    allow_routing_script,
+    block_routing_script,
+)
 from engine.ports.network import RepairResult
 from skep.api.errors import Conflict
 
@@ -66,6 +70,7 @@ class Nftables:
         self._has_table = False
         self._isolates_ports = False
         self._bridges: set[str] = set()
+        self._open_interfaces: dict[str, bool] = {}  # whether each also forwards
         self._clients: frozenset[MasqueradedClients] = frozenset()
 
     async def rebuild(
@@ -155,6 +160,20 @@ class Nftables:
         """Undo `block_routing`. Idempotent. Errors: Internal."""
         await self._ruleset.run(allow_routing_script(self._table))
 
+    async def open_interface(self, name: str, *, is_forwarding: bool) -> None:
+        """Let an interface's packets pass the default drop of foreign chains."""
+        try:
+            await self._ruleset.call(self._open_interface, name, is_forwarding)
+        except FirewallFailed as error:
+            log.warning("firewall.foreign_drop_remains", error=error.message)
+
+    async def close_interface(self, name: str) -> None:
+        """Undo `open_interface`, also that of an earlier daemon."""
+        try:
+            await self._ruleset.call(self._close_interface, name)
+        except FirewallFailed as error:
+            log.warning("firewall.not_cleaned", reason=error.message)
+
     async def restore_accept_rules(self) -> RepairResult:
         """Add accept rules for our bridges to the foreign chains that lack them.
 
@@ -239,13 +258,30 @@ class Nftables:
 
     def _add_accept_rules(self) -> bool:
         """Add missing accept rules to foreign chains; return whether any were added."""
-        bridges = sorted(self._bridges)
-        if script := add_accept_rules_script(self._read_ruleset(), bridges, self._families):
+        ruleset, interfaces = self._read_ruleset(), self._open_interfaces
+        forwarding = self._bridges.union(filter(interfaces.get, interfaces))
+        scripts = [add_accept_rules_script(ruleset, forwarding, self._families)]
+        if interfaces:
+            scripts.append(add_accept_rules_script(ruleset, interfaces, self._families, "input"))
+        if script := "\n".join(filter(None, scripts)):
             self._ruleset.apply_to_foreign_tables(script)
         return bool(script)
 
-    def _remove_accept_rules(self, bridge: str) -> None:
-        if script := remove_accept_rules_script(self._read_ruleset(), bridge):
+    def _open_interface(self, name: str, is_forwarding: bool) -> None:
+        self._open_interfaces[name] = is_forwarding
+        if not is_forwarding:
+            self._remove_accept_rules(name)
+        elif script := allow_relay_script(self._table, self._read_ruleset()):
+            self._ruleset.apply(script)
+        self._add_accept_rules()
+
+    def _close_interface(self, name: str) -> None:
+        self._open_interfaces.pop(name, None)
+        for hook in ("input", "forward"):
+            self._remove_accept_rules(name, hook)
+
+    def _remove_accept_rules(self, bridge: str, hook: str = "forward") -> None:
+        if script := remove_accept_rules_script(self._read_ruleset(), bridge, hook):
             self._ruleset.apply_to_foreign_tables(script)
 
     def _read_ruleset(self) -> dict[str, Any]:

@@ -76,6 +76,12 @@ class NoFirewall:
     async def allow_routing(self) -> None:
         """Do nothing."""
 
+    async def open_interface(self, name: str, *, is_forwarding: bool) -> None:
+        """Do nothing."""
+
+    async def close_interface(self, name: str) -> None:
+        """Do nothing."""
+
     async def restore_accept_rules(self) -> RepairResult:
         """Do nothing."""
         return RepairResult()

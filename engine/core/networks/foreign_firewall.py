@@ -7,6 +7,9 @@ before the default drop, so the user's earlier rules and our own table can still
 
 The rules are written in a form that iptables-nft can read (`-i skep0 -j ACCEPT`). Any rule of that
 form for one of our bridges is treated as ours.
+
+The WireGuard interface gets the same treatment, in input chains too. Its own table accepts only
+Skep's traffic.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from typing import Any, NamedTuple
 
 # Maps each nftables family to the IP versions that it filters.
 _IP_VERSIONS_BY_FAMILY = {"ip": {4}, "ip6": {6}, "inet": {4, 6}}
-_DIRECTIONS = ("iifname", "oifname")
+_DIRECTIONS_BY_HOOK = {"forward": ("iifname", "oifname"), "input": ("iifname",)}
 _DROP_VERDICTS = frozenset({"drop", "reject"})
 _MAY_DROP_STATEMENTS = _DROP_VERDICTS | {"jump", "goto", "queue", "vmap"}
 _DROP_TARGETS = frozenset({"DROP", "REJECT"})
@@ -42,7 +45,10 @@ _Rules = Mapping[_ChainRef, Sequence[_Rule]]
 
 
 def add_accept_rules_script(
-    ruleset: Mapping[str, Any], bridges: Collection[str], families: Collection[int] = (4, 6)
+    ruleset: Mapping[str, Any],
+    bridges: Collection[str],
+    families: Collection[int] = (4, 6),
+    hook: str = "forward",
 ) -> str:
     """Return the script that adds accept rules for bridges, or "" if no chain blocks them.
 
@@ -52,7 +58,7 @@ def add_accept_rules_script(
     """
     rules = _group_rules_by_chain(ruleset)
     lines: list[str] = []
-    for chain_ref, policy in _find_foreign_forward_chains(ruleset):
+    for chain_ref, policy in _find_foreign_chains(ruleset, hook):
         if not _IP_VERSIONS_BY_FAMILY[chain_ref.family] <= {*families}:
             continue
         chain_rules = rules.get(chain_ref, [])
@@ -60,16 +66,18 @@ def add_accept_rules_script(
             (i for i, rule in enumerate(chain_rules) if _drops_all(rule, chain_ref, rules)), None
         )
         if policy == "drop" or drop_index is not None:
-            lines += _reposition_accept_rules(chain_ref, chain_rules, drop_index, bridges)
+            lines += _reposition_accept_rules(chain_ref, chain_rules, drop_index, bridges, hook)
     return "\n".join(lines)
 
 
-def remove_accept_rules_script(ruleset: Mapping[str, Any], bridge: str) -> str:
+def remove_accept_rules_script(
+    ruleset: Mapping[str, Any], bridge: str, hook: str = "forward"
+) -> str:
     """Return the script that removes the accept rules of a bridge, or "" if there are none."""
     rules = _group_rules_by_chain(ruleset)
     return "\n".join(
         _format_delete_command(chain_ref, rule)
-        for chain_ref, _ in _find_foreign_forward_chains(ruleset)
+        for chain_ref, _ in _find_foreign_chains(ruleset, hook)
         for rule in rules.get(chain_ref, ())
         if _parse_accept_rule(rule, {bridge})
     )
@@ -91,6 +99,7 @@ def _reposition_accept_rules(
     chain_rules: Sequence[_Rule],
     drop_index: int | None,
     bridges: Collection[str],
+    hook: str,
 ) -> Iterator[str]:
     """Yield commands that put our rules after all rules that may drop, but before the default drop.
 
@@ -121,7 +130,7 @@ def _reposition_accept_rules(
         else f"insert rule {location} handle {chain_rules[drop_index].handle}"
     )
     for bridge in sorted(bridges):
-        for direction in _DIRECTIONS:
+        for direction in _DIRECTIONS_BY_HOOK[hook]:
             if (direction, bridge) not in existing_rules:
                 yield f'{command} {direction} "{bridge}" counter accept'
 
@@ -130,8 +139,8 @@ def _format_delete_command(chain_ref: _ChainRef, rule: _Rule) -> str:
     return f"delete rule {' '.join(chain_ref)} handle {rule.handle}"
 
 
-def _find_foreign_forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_ChainRef, str]]:
-    """Yield other programs' base chains for forwarded packets, with their policies."""
+def _find_foreign_chains(ruleset: Mapping[str, Any], hook: str) -> Iterator[tuple[_ChainRef, str]]:
+    """Yield other programs' base chains at a hook, with their policies."""
     sets = (item["set"] for item in ruleset.get("nftables", ()) if "set" in item)
     own_tables = {
         (nft_set["family"], nft_set["table"]) for nft_set in sets if nft_set["name"] in _SKEP_SETS
@@ -139,7 +148,7 @@ def _find_foreign_forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_
     for item in ruleset.get("nftables", ()):
         chain = item.get("chain", {})
         if (
-            chain.get("hook") == "forward"
+            chain.get("hook") == hook
             and chain["family"] in _IP_VERSIONS_BY_FAMILY
             and (chain["family"], chain["table"]) not in own_tables
         ):
@@ -203,6 +212,6 @@ def _parse_accept_rule(rule: _Rule, bridges: Collection[str]) -> tuple[str, str]
         case [
             {"match": {"op": "==", "left": {"meta": {"key": direction}}, "right": name}},
             {"accept": None},
-        ] if name in bridges and direction in _DIRECTIONS:
+        ] if name in bridges and direction in _DIRECTIONS_BY_HOOK["forward"]:
             return str(direction), str(name)
     return None

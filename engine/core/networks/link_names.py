@@ -11,6 +11,8 @@ from skep.api.errors import InvalidArgument
 
 # Prefix of the dummy interfaces for macvlan networks without a parent.
 DUMMY_PREFIX = "dm-"
+# Prefix of the interface for WireGuard between the nodes.
+WIREGUARD_PREFIX = "skepwg"
 # The bridge of an overlay network, in the network's own namespace.
 OVERLAY_BRIDGE = "br0"
 _HOST_LINK = re.compile(r"veth[0-9a-f]{10}")

@@ -8,22 +8,27 @@ own networks are never exempt. Like the sysctl, the tables persist until reboot.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from typing import Any
 
+from engine.core.networks.link_names import WIREGUARD_PREFIX
 from engine.core.networks.nft_batch import delete_table_script, replace_table_script
 
 FAMILIES = {4: "ip", 6: "ip6"}
 
-_TABLE = """
-set closed_interfaces { type ifname; }
-chain forward {
+# A relay passes packets on within the WireGuard interface, whose own table restricts them.
+_RELAY_RULE = f'iifname "{WIREGUARD_PREFIX}*" oifname "{WIREGUARD_PREFIX}*" accept'
+_TABLE = f"""
+set closed_interfaces {{ type ifname; }}
+chain forward {{
     type filter hook forward priority filter; policy accept;
+    {_RELAY_RULE}
     meta iifkind "bridge" iifname != @closed_interfaces accept
     meta oifkind "bridge" oifname != @closed_interfaces accept
     meta iifkind "veth" iifname != @closed_interfaces accept
     meta oifkind "veth" oifname != @closed_interfaces accept
     counter drop
-}
+}}
 """
 
 
@@ -42,6 +47,19 @@ def block_routing_script(table: str, version: int, interfaces: Collection[str]) 
     uplinks = ", ".join(f'"{interface}"' for interface in sorted(interfaces))
     elements = f"add element {family} {name} closed_interfaces {{ {uplinks} }}" if uplinks else ""
     return replace_table_script(name, _TABLE, elements, family=family)
+
+
+def allow_relay_script(table: str, ruleset: Mapping[str, Any]) -> str:
+    """Return the script that adds the rule for relays to a table of release 0.3.0 or older, or "".
+
+    `ruleset` is the output of `nft -j list ruleset`.
+    """
+    name = routing_filter_table_name(table)
+    rules = (item["rule"] for item in ruleset.get("nftables", ()) if "rule" in item)
+    own = [str(rule["expr"]) for rule in rules if (rule["family"], rule["table"]) == ("ip", name)]
+    if not own or any(WIREGUARD_PREFIX in rule for rule in own):
+        return ""
+    return f"insert rule ip {name} forward {_RELAY_RULE}"
 
 
 def allow_routing_script(table: str) -> str:

@@ -34,6 +34,7 @@ class RepairHistory:
 
     def __init__(self, *, is_error: bool) -> None:
         self.remedy = "look for a firewall or network manager that has changed or locked it"
+        self.reports_failures = True
         self._is_error = is_error
         self._streaks: dict[str, _Streak] = {}
         self._failed: Mapping[str, str] = {}
@@ -63,7 +64,7 @@ class RepairHistory:
 
     def list_problems(self, now_s: float) -> Iterator[NodeProblem]:
         """Yield a problem for each object that cannot be restored, or does not stay restored."""
-        if self._failure_count >= _FAILURES_TO_REPORT:
+        if self.reports_failures and self._failure_count >= _FAILURES_TO_REPORT:
             for name, reason in sorted(self._failed.items()):
                 yield NodeProblem(
                     reason="network-state-lost",

@@ -32,6 +32,7 @@ from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
+from engine.wireguard.service import WireGuard
 from skep.api.types.networks import EndpointSettings, PortBinding
 from skep.process.clock import SystemClock
 from tests.fakes.records import FakeRecords
@@ -84,7 +85,9 @@ class NetworkHarness:
     async def start_keeper(self) -> HostKeeper:
         """Start to undo other programs' changes, as a daemon does. The caller closes the keeper."""
         assert isinstance(self.env.firewall, Nftables)
-        keeper = HostKeeper(self.overlay, self.env.firewall._ruleset, SystemClock())
+        ruleset, clock = self.env.firewall._ruleset, SystemClock()
+        wireguard = WireGuard(self.env.settings, ruleset, self.env.firewall, clock)
+        keeper = HostKeeper(self.overlay, ruleset, wireguard, clock)
         await keeper.watch()
         if self.overlay.state.encryption.networks:
             self.overlay.state.encryption.on_use()

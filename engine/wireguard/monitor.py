@@ -1,0 +1,139 @@
+"""The loop that pings the peers, and keeps the interface's peers as `PeerTable` decides."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from typing import Final, Never
+
+import structlog
+
+from engine.wireguard.core.peers import PeerTable
+from engine.wireguard.core.probes import Probe, ProbeKind
+from engine.wireguard.core.wg_format import (
+    DeviceState,
+    PeerChange,
+    RemovePeer,
+    format_changes,
+    parse_dump,
+)
+from engine.wireguard.keys import KeyFiles
+from engine.wireguard.sockets import ProbeSocket, check_port_is_free
+from engine.wireguard.tools import run_wg
+from skep.api.errors import SkepError
+from skep.process.clock import Clock
+from skep.process.tasks import finish_in_thread
+
+log = structlog.get_logger(__name__)
+
+_MIN_PAUSE_S: Final = 0.005
+_FAILURE_PAUSE_S: Final = 0.5
+_KEY_NOTICES, _KEY_NOTICE_PAUSE_S = 2, 0.03
+
+
+class PeerMonitor:
+    """Runs a `PeerTable` on an interface. Callers of `sync` must hold the lock of `run`.
+
+    Its time advances only while it sleeps, so a stalled daemon makes no ping overdue.
+    """
+
+    def __init__(self, interface: str, table: PeerTable, key_files: KeyFiles, clock: Clock) -> None:
+        self.table = table
+        self.public_key, self.port = "", 0
+        self.on_synced: Callable[[], None] = lambda: None
+        self.on_mtu_reply: Callable[[Probe], None] = lambda _: None
+        self._interface = interface
+        self._key_files = key_files
+        self._clock = clock
+        self._socket: ProbeSocket | None = None
+        self._wake = asyncio.Event()
+        self._now_s = 0.0
+
+    def listen(self, address: str) -> None:
+        """Ping from this address of the interface. Errors: OSError."""
+        if self._socket is None or self._socket.address != address:
+            self.close()
+            self._socket = ProbeSocket(address, self._receive)
+
+    def close(self) -> None:
+        """Close the socket."""
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
+
+    def send(self, probes: Iterable[Probe]) -> None:
+        """Send pings."""
+        if self._socket is not None:
+            self._socket.send(probes)
+
+    async def announce_next_key(self) -> None:
+        """Tell the peers, on the old sessions, to watch for a handshake with the next key."""
+        for _ in range(_KEY_NOTICES):
+            self.send(self.table.list_key_notices())
+            await self._clock.sleep(_KEY_NOTICE_PAUSE_S)
+
+    async def sync(self, *, has_lost_sessions: bool = False) -> None:
+        """Read the interface, and correct its key, port and peers. Errors: SkepError, OSError."""
+        device = parse_dump(await finish_in_thread(run_wg, "show", self._interface, "dump"))
+        if has_lost_sessions or (device.public_key, device.port) != (self.public_key, self.port):
+            await finish_in_thread(self._reset_device, device)
+            device = device._replace(peers={})
+            self.table.restart(self._now_s)
+        if self._socket is not None:
+            self._socket.read()
+        if changes := self.table.step(device.peers, self._now_s):
+            await finish_in_thread(self._change_peers, changes)
+        self.send(self.table.take_pings(self._now_s))
+        self._wake.set()
+        self.on_synced()
+
+    async def run(self, lock: asyncio.Lock, on_failure: Callable[[], None]) -> Never:
+        """Do the work that is due, forever. `on_failure` asks for a repair of the interface."""
+        while True:
+            await self._sleep_until(min(self.table.read_due_s, self.table.ping_due_s))
+            try:
+                async with lock:
+                    if self.table.read_due_s <= self._now_s:
+                        await self.sync()
+                    else:
+                        self.send(self.table.take_pings(self._now_s))
+            except Exception as error:
+                if not isinstance(error, SkepError | OSError):
+                    log.exception("wireguard.monitor_crashed")
+                on_failure()
+                await self._clock.sleep(_FAILURE_PAUSE_S)
+
+    async def _sleep_until(self, due_s: float) -> None:
+        started_s, delay_s = self._clock.now_s(), max(due_s - self._now_s, 0)
+        self._wake.clear()
+        await self._clock.sleep(_MIN_PAUSE_S)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(delay_s - _MIN_PAUSE_S):
+                await self._wake.wait()
+        elapsed_s = self._clock.now_s() - started_s
+        if self._wake.is_set() and elapsed_s < delay_s:
+            self._now_s += elapsed_s
+        else:
+            self._now_s = max(due_s, self._now_s + _MIN_PAUSE_S)
+        if self._socket is not None:
+            self._socket.read()
+
+    def _receive(self, probe: Probe) -> None:
+        if probe.kind is ProbeKind.MTU:
+            self.on_mtu_reply(probe)
+        elif self.table.receive(probe, self._now_s):
+            self._wake.set()
+
+    def _reset_device(self, device: DeviceState) -> None:
+        if device.port != self.port:
+            check_port_is_free(self.port)
+        # The peers go first. Traffic would otherwise start a handshake with the new key just before
+        # the next step's, and a peer ignores the second of two handshakes within 20 ms.
+        if device.peers:
+            self._change_peers([RemovePeer(key) for key in device.peers])
+        settings = ("listen-port", str(self.port), "private-key", "/dev/stdin")
+        run_wg("set", self._interface, *settings, stdin=self._key_files.read_private_key())
+
+    def _change_peers(self, changes: Sequence[PeerChange]) -> None:
+        run_wg("set", self._interface, *format_changes(changes))

@@ -1,0 +1,60 @@
+"""Store what a node needs to bring WireGuard back without its managers. All methods block."""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from skep.api.types.wireguard import WireGuardConfig
+from skep.process.atomic_files import replace_file
+
+
+class LearnedPaths(Struct, frozen=True, kw_only=True):
+    """The endpoints that worked last, by node id, and the MTU of the routes; 0 if unknown.
+
+    A node behind NAT can be reached only at the endpoint from which it has dialled out.
+    """
+
+    endpoints: dict[str, str] = {}
+    mtu: int = 0
+
+
+class StateFiles:
+    """`config.json` and `paths.json`. The existence of the first means that WireGuard is on."""
+
+    def __init__(self, directory: Path) -> None:
+        self.config_path = directory / "config.json"
+        self._paths_path = directory / "paths.json"
+
+    def load_config(self) -> WireGuardConfig | None:
+        """Return the saved configuration, if any. Errors: OSError, msgspec.DecodeError."""
+        try:
+            return msgspec.json.decode(self.config_path.read_bytes(), type=WireGuardConfig)
+        except FileNotFoundError:
+            return None
+
+    def save_config(self, config: WireGuardConfig) -> None:
+        """Save the configuration. Errors: OSError."""
+        self.config_path.parent.mkdir(mode=0o700, exist_ok=True)
+        replace_file(self.config_path, msgspec.json.encode(config))
+
+    def load_paths(self) -> LearnedPaths:
+        """Return the saved paths; none if the file is unreadable, since they can be found again."""
+        try:
+            return msgspec.json.decode(self._paths_path.read_bytes(), type=LearnedPaths)
+        except (OSError, msgspec.DecodeError):
+            return LearnedPaths()
+
+    def save_paths(self, paths: LearnedPaths) -> None:
+        """Save the paths. Errors: OSError."""
+        replace_file(self._paths_path, msgspec.json.encode(paths))
+
+    def remove_directory(self) -> None:
+        """Delete all files, including the keys. Errors: OSError."""
+        self.config_path.unlink(missing_ok=True)
+        with suppress(FileNotFoundError):
+            shutil.rmtree(self.config_path.parent)
