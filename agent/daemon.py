@@ -21,6 +21,7 @@ from agent import swarm_wiring
 from agent.access.audit import NodeAudit
 from agent.access.audit_states import describe_object
 from agent.access.targets import find_owner
+from agent.api_port.listener import PortListener
 from agent.core.swarm_status import ManagerPhase
 from agent.kept_logs.keeper import TaskLogKeeper
 from agent.startup.config import DaemonConfig, apply_reload
@@ -42,7 +43,7 @@ from skep.api.http.app import Api, build_default_headers
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.listeners import Listener, listen, socket_paths
 from skep.api.http.server import ApiServer
-from skep.api.http.server_tls import ServerTls
+from skep.api.http.server_tls import TlsSource
 from skep.api.plugins.authorization.chain import PluginGate
 from skep.api.plugins.names import EXEC_ROOT_VARIABLE
 from skep.dashboard.hosted.app import HostedDashboard
@@ -120,17 +121,14 @@ def _get_remapped_root(settings: Settings) -> RemappedRoot | None:
 async def _serve(
     config: DaemonConfig, read_config: ConfigReader, listeners: list[Listener]
 ) -> None:
-    signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
-    loop = asyncio.get_running_loop()
-    for signal_number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        loop.add_signal_handler(signal_number, signals.put_nowait, signal_number)
+    signals = _queue_signals()
     live_settings = LiveSettings(config.settings, config.origin.compatibility_level)
     await _write_registry_settings(config.settings)
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
-    swarm = swarm_wiring.prepare(config)
+    swarm = swarm_wiring.prepare(config, has_own_tls=any(listener.tls for listener in listeners))
     log_keeper = TaskLogKeeper(live_settings, SystemClock())
     engine = await start(live_settings, swarm.view, log_keeper)
-    await swarm.access.load(engine.records)
+    await swarm.load(engine.records)
     engine.containers.scopes.set_source(swarm.access)
     audit = NodeAudit(
         config.settings, swarm.access, partial(find_owner, engine), partial(describe_object, engine)
@@ -151,7 +149,9 @@ async def _serve(
     log_retention = asyncio.create_task(log_keeper.run(), name="kept_logs")
     await wait_for_autostart(engine.containers, swarm.membership.wait_for_networks)
     headers = build_default_headers(installed_version())
-    server = ApiServer(_add_dashboard(app, swarm), listeners, headers)
+    server = ApiServer(
+        _add_dashboard(swarm, app) if config.has_dashboard else app, listeners, headers
+    )
     metrics_server = swarm_wiring.create_metrics_server(
         swarm, engine, metrics_listeners, app.access
     )
@@ -159,6 +159,7 @@ async def _serve(
     gc.collect()
     gc.freeze()
     await server.start(swarm.access.get_authority)
+    api_port = _start_api_port(swarm, app, headers)
     audit.start_shipping(engine.containers.log_delivery, engine.containers.clock)
     await metrics_server.start()
     log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
@@ -174,12 +175,30 @@ async def _serve(
         live_settings.current = replace(live_settings.current, live_restore=False)
     log.info("daemon.stopping", containers_stop=not live_settings.current.live_restore)
     await metrics_server.stop(_STREAM_GRACE_S)
+    await cancel(api_port)
     await server.stop(_STREAM_GRACE_S)
     await audit.close()
     await cancel(address_watcher, log_retention)
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
+
+
+def _queue_signals() -> asyncio.Queue[signal.Signals]:
+    signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
+    loop = asyncio.get_running_loop()
+    for signal_number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        loop.add_signal_handler(signal_number, signals.put_nowait, signal_number)
+    return signals
+
+
+def _start_api_port(
+    swarm: swarm_wiring.SwarmWiring, app: Api, headers: list[tuple[bytes, bytes]]
+) -> asyncio.Task[None]:
+    """Start serving the TLS port that the cluster manages, whenever it has one."""
+    add_dashboard = partial(_add_dashboard, swarm)
+    listener = PortListener(app, add_dashboard, headers, swarm.access.get_authority)
+    return asyncio.create_task(swarm.api_port.run(listener), name="api_port")
 
 
 async def _forget_former_swarm(
@@ -189,6 +208,7 @@ async def _forget_former_swarm(
     if swarm.membership.status.in_swarm:
         return
     await engine.containers.trust.set_swarm_policy(b"")
+    swarm.api_port.set_order(None)
     await swarm.access.set_enabled(is_enabled=False)
     if not swarm.membership.error:  # a damaged `node.json` may yet be restored
         await log_keeper.clear()
@@ -210,10 +230,8 @@ def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudi
     return app
 
 
-def _add_dashboard(app: Api, swarm: swarm_wiring.SwarmWiring) -> ASGIApp:
-    """Wrap the API with the dashboard, if it is enabled."""
-    if not swarm.config.has_dashboard:
-        return app
+def _add_dashboard(swarm: swarm_wiring.SwarmWiring, app: ASGIApp) -> ASGIApp:
+    """Wrap the API with the dashboard."""
 
     def is_manager() -> bool:
         status = swarm.membership.status  # `role` is None until the certificate is loaded
@@ -238,7 +256,7 @@ async def _stop_engine(engine: Engine, live_settings: LiveSettings) -> None:
 
 
 async def _reload(
-    live_settings: LiveSettings, read_config: ConfigReader, env: SystemEnv, tls: ServerTls | None
+    live_settings: LiveSettings, read_config: ConfigReader, env: SystemEnv, tls: TlsSource | None
 ) -> None:
     """Apply the reloadable settings; if the new configuration is invalid, keep the current one."""
     notify_reloading()

@@ -25,6 +25,7 @@ from agent.adapters.overlay_journal import OverlayJournal
 from agent.adapters.relay_client import GrpcRelays
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
+from agent.api_port.port import ApiPort
 from agent.core.addresses import split_host_port
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
@@ -103,6 +104,7 @@ def new_node(
     engine: Engine,
     app: Api,
     access: AccessReplica,
+    api_port: ApiPort,
     tracker: TrackerClient,
     collector: ImageCollector,
 ) -> SwarmNode:
@@ -116,6 +118,7 @@ def new_node(
         random,
     )
     health = _create_health_monitor(engine, clock, random)
+    health.add_problem_source("the API's TLS port", api_port.list_problems)
     # The callbacks below refer to `node`, which is created last.
     mtu = MtuTracker(
         engine.overlay,
@@ -209,6 +212,7 @@ def new_node(
             watch_disks=disks.run,
             recover_hooks=partial(recover_hooks, data),
             access=AccessSync(access),
+            api_port=api_port,
             report_volumes=reporter.run,
             serve_images=images.run,
             collect_images=collector.run,

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from random import SystemRandom
 
 from msgspec import Struct
 from starlette.requests import Request
@@ -13,6 +14,7 @@ from starlette.requests import Request
 from agent import node_wiring
 from agent.access.replica import AccessReplica
 from agent.adapters import ca_client
+from agent.adapters.host_firewall import find_blocking_chain
 from agent.adapters.interfaces import (
     find_connected_source,
     find_source_address,
@@ -24,6 +26,9 @@ from agent.adapters.interfaces import (
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_process import SubprocessLauncher
 from agent.adapters.node_file import DiskNodeFile
+from agent.api_port import routes as api_port_routes
+from agent.api_port.port import ApiPort, ApiPortEnv
+from agent.api_port.saved import FILE_NAME as API_PORT_FILE
 from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
@@ -56,6 +61,7 @@ from agent.swarm.node import SwarmNode
 from agent.swarm.role_change import wait_for_role_change
 from engine.images import distribution
 from engine.ports.cluster import NoCluster
+from engine.ports.records import Records
 from engine.system.info import info
 from engine.wiring import Engine
 from skep.api.access.control import AccessControl
@@ -73,6 +79,7 @@ from skep.process.clock import Clock, SystemClock
 from skep.registry.credentials import parse_credentials
 
 ROUTERS = (
+    api_port_routes.router,
     auth_routes.router,
     cluster_restore.router,
     data_routes.router,
@@ -96,11 +103,17 @@ class SwarmWiring(Struct, frozen=True):
     manager: ManagerHttp
     access: AccessReplica
     tracker: TrackerClient
+    api_port: ApiPort
 
     @property
     def view(self) -> SwarmView:
         """The engine's view of the swarm."""
         return SwarmView(self.membership, self.manager)
+
+    async def load(self, records: Records) -> None:
+        """Read the stored access policy and the TLS port's settings, before the API serves."""
+        await self.access.load(records)
+        await self.api_port.load()
 
     async def find_volumes(self, request: Request) -> cluster_volumes.ManagerVolumes | None:
         """Return a cluster volume client for a request, or None if this node is not a manager."""
@@ -118,11 +131,26 @@ class SwarmWiring(Struct, frozen=True):
         self.manager.close()
 
 
-def prepare(config: DaemonConfig) -> SwarmWiring:
+def prepare(config: DaemonConfig, *, has_own_tls: bool) -> SwarmWiring:
     """Create the swarm's components for a daemon that is not in a swarm yet."""
     socket = config.settings.exec_root / "manager.sock"
+    api_port = ApiPort(
+        ApiPortEnv(
+            path=config.settings.data_root / API_PORT_FILE,
+            has_own_tls=has_own_tls,
+            clock=SystemClock(),
+            random=SystemRandom().random,
+            find_blocking_chain=find_blocking_chain,
+        )
+    )
     return SwarmWiring(
-        config, SwarmMembership(), socket, ManagerHttp(socket), AccessReplica(), TrackerClient()
+        config,
+        SwarmMembership(),
+        socket,
+        ManagerHttp(socket),
+        AccessReplica(),
+        TrackerClient(),
+        api_port,
     )
 
 
@@ -181,6 +209,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
             engine=engine,
             app=app,
             access=swarm.access,
+            api_port=swarm.api_port,
             tracker=swarm.tracker,
             collector=collector,
             host_networks=host_networks,
@@ -192,6 +221,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
     async def remove_tasks(node_id: str) -> None:
         await node_wiring.remove_tasks(engine, node_id)
         await log_keeper.clear()
+        swarm.api_port.set_order(None)
         await swarm.access.set_enabled(is_enabled=False)
 
     env = SwarmEnv(
@@ -220,6 +250,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
         list_problems=partial(node_routes.list_problems, env),
         list_differences=partial(network_routes.list_differences, app.state.node_networks),
     )
+    app.state.api_port = swarm.api_port
     _install_routes(swarm, app, engine, clock)
     return env
 

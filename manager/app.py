@@ -13,6 +13,8 @@ from manager.access import routes as access_routes
 from manager.access.logins import routes as logins
 from manager.access.oidc import routes as providers
 from manager.access.store import build_request_env
+from manager.api_port import routes as api_port
+from manager.api_port.ports import ApiPortEnv
 from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
 from manager.data.backups import routes as volume_backups
@@ -72,6 +74,7 @@ ROUTERS = (
     networks.router,
     swarm.router,
     access_routes.router,
+    api_port.router,
     autoscalers.router,
     claims.router,
     diagnostics.router,
@@ -104,7 +107,7 @@ ROUTERS = (
 
 
 @dataclass(frozen=True, kw_only=True)
-class AppEnv(BuildPlanEnv, CaEnv, DataEnv, LogsEnv, MonitoringEnv, RunsEnv):
+class AppEnv(ApiPortEnv, BuildPlanEnv, CaEnv, DataEnv, LogsEnv, MonitoringEnv, RunsEnv):
     """The combined environment of all features. Each route declares only the part it needs."""
 
 

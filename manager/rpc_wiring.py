@@ -7,6 +7,7 @@ from functools import partial
 from starlette.types import ASGIApp
 
 from manager.access.rpc import AccessService
+from manager.api_port.rpc import ApiPortService
 from manager.ca.issue import CaEnv
 from manager.ca.leader_client import GrpcLeaderCA
 from manager.ca.rpc import CAService
@@ -78,6 +79,7 @@ def create_grpc_services(
         "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
         "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
         "skep.v1.WireGuard": WireGuardService(leader.create_getter(lambda term: term.wireguard)),
+        "skep.v1.ApiPort": ApiPortService(leader.create_getter(lambda term: term.api_ports)),
         "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
         "skep.v1.Volumes": VolumesService(store),
         "skep.v1.Images": ImagesService(

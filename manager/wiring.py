@@ -279,6 +279,7 @@ def _create_app_env(
         traffic_verdicts=leader.create_getter(lambda term: term.traffic_verdicts),
         observe_wireguard=leader.create_getter(lambda term: term.wireguard.observe()),
         access_feed=leader.create_getter(lambda term: term.access_feed),
+        api_ports=leader.create_getter(lambda term: term.api_ports),
         secret_clients=leader.create_getter(lambda term: term.secret_clients),
         renew_one_off=leader.create_getter(lambda term: term.one_offs.renew),
         scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),

@@ -16,7 +16,6 @@ name=skep-cluster # of the Docker context, the host's interface and the bridge's
 cgroup=${SKEP_CLUSTER_CGROUP:-$name}
 net=${SKEP_CLUSTER_NET:-10.199.0}
 data=/var/lib/$name
-certs=$data/certs
 run=/run/$name
 has_access=${SKEP_CLUSTER_ACCESS:-0}
 manager_count=${SKEP_CLUSTER_MANAGERS:-3}
@@ -68,49 +67,6 @@ connect_to_internet() { # slirp4netns is the router at .2 and the name server at
         sleep 0.05
     done
     for node in "${nodes[@]}"; do ip -n "$name-$node" route add default via "$net.2"; done
-}
-
-create_certificate() { # KEY_FILE CERTIFICATE_FILE COMMON_NAME [OPTION...]
-    local output
-    output=$(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 825 \
-        -keyout "$certs/$1" -out "$certs/$2" -subj "/CN=$3" "${@:4}" 2>&1) ||
-        fail "openssl could not create $2:" "$output"
-}
-
-create_certificates() {
-    local by_ca=(-CA "$certs/ca.pem" -CAkey "$certs/ca-key.pem" -addext basicConstraints=CA:FALSE)
-    mkdir -p "$certs"
-    create_certificate ca-key.pem ca.pem "$name CA" -addext keyUsage=critical,keyCertSign
-    for node in "${nodes[@]}"; do
-        create_certificate "node$node-key.pem" "node$node.pem" "node$node" "${by_ca[@]}" \
-            -addext extendedKeyUsage=serverAuth \
-            -addext "subjectAltName=DNS:node$node,IP:$(address "$node")"
-    done
-    create_certificate key.pem cert.pem ci "${by_ca[@]}" -addext extendedKeyUsage=clientAuth
-}
-
-open_tls_port() { # NODE: keys that the user has set stay as they are
-    .venv/bin/python - "$data/node$1.json" "$certs" "node$1" <<'END'
-import json, pathlib, sys
-file, certs, node = pathlib.Path(sys.argv[1]), *sys.argv[2:]
-old = json.loads(file.read_text()) if file.exists() else {}
-new = {
-    "hosts": ["tcp://0.0.0.0:2376"], "dashboard": True, "tlsverify": True,
-    "tlscacert": f"{certs}/ca.pem", "tlscert": f"{certs}/{node}.pem", "tlskey": f"{certs}/{node}-key.pem",
-} | old
-if new != old:
-    file.write_text(json.dumps(new, indent=2) + "\n")
-    print("changed")
-END
-}
-
-prepare_access() {
-    local result
-    [ -e "$certs/cert.pem" ] || create_certificates
-    for node in "${nodes[@]}"; do
-        result=$(open_tls_port "$node") || fail "$data/node$node.json is not valid JSON."
-        [ -z "$result" ] || stop_process "$run/node$node.pid"
-    done
 }
 
 list_tcp_flags() { # FILE: --host replaces the file's hosts, so they are repeated as flags
@@ -222,7 +178,6 @@ up() {
         trap 'down >/dev/null' EXIT
     fi
     [ -e "/run/netns/$name" ] || create_network
-    [ "$has_access" = 0 ] || prepare_access
     for node in "${nodes[@]}"; do is_running "$run/node$node.pid" || start_node "$node"; done
     for node in "${nodes[@]}"; do wait_for_node "$node"; done
     if [ -n "$is_new" ]; then
@@ -246,10 +201,11 @@ For docker alone:
   docker context use $name
 To remove it: make down
 END
-    if [ -e "$certs/cert.pem" ]; then
-        echo "The nodes' TLS port is 2376. Its CA is $certs/ca.pem."
-    else
+    if [ "$has_access" = 0 ]; then
         echo "For logins, scopes and the hosted dashboard: make cluster SKEP_CLUSTER_ACCESS=1"
+    else
+        echo
+        .venv/bin/skep -H "unix://$run/node1.sock" cluster tls --workers --dashboard
     fi
 }
 

@@ -44,6 +44,7 @@ from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1 import images_pb2, wireguard_pb2
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
+from protos.skep.v1.api_port_pb2 import ApiPortReportRequest, ApiPortSignRequest
 from protos.skep.v1.identity_pb2 import IssueTokenRequest
 from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
 from protos.traffic import to_wire as traffic_to_wire
@@ -51,6 +52,7 @@ from protos.usage import to_wire as usage_to_wire
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
 from skep.api.swarm_errors import NoLeader
+from skep.api.types.api_port import ApiPortOrder, ApiPortReport, SignedCertificate
 from skep.api.types.cluster_images import (
     FailedCopy,
     ImageGrant,
@@ -345,6 +347,22 @@ class _GrpcDispatcher:
         with _translate_unary_errors():
             await self._wireguard.Report(to_wire(report), timeout=_SESSION_CALL_TIMEOUT_S)
 
+    async def sign_server_certificate(self, session_id: str, csr: bytes) -> SignedCertificate:
+        """Request a certificate for the API's TLS port."""
+        request = ApiPortSignRequest(session_id=session_id, signing_request=csr)
+        stub = AnyStub(self._channel, "skep.v1.ApiPort")
+        with _translate_unary_errors():
+            reply = await stub.Sign(request, timeout=_SESSION_CALL_TIMEOUT_S)
+        return msgspec.msgpack.decode(reply.certificate, type=SignedCertificate)
+
+    async def report_api_port(self, session_id: str, report: ApiPortReport | None) -> None:
+        """Report the state of the API's TLS port."""
+        encoded = b"" if report is None else msgspec.msgpack.encode(report)
+        request = ApiPortReportRequest(session_id=session_id, report=encoded)
+        stub = AnyStub(self._channel, "skep.v1.ApiPort")
+        with _translate_unary_errors():
+            await stub.Report(request, timeout=_SESSION_CALL_TIMEOUT_S)
+
     async def renew_keys(self, session_id: str) -> None:
         """Request new keys for encrypted networks."""
         request = overlay_wire.RenewKeysRequest(session_id=session_id)
@@ -533,6 +551,10 @@ def _host_networks_to_wire(networks: HostNetworks | None) -> wire.HostNetworks |
     )
 
 
+def _api_port_from_wire(order: bytes) -> ApiPortOrder | None:
+    return msgspec.msgpack.decode(order, type=ApiPortOrder) if order else None
+
+
 def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderRedirect:
     if message.HasField("leader"):
         return LeaderRedirect(message.leader.node_id, message.leader.address)
@@ -544,6 +566,7 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         availability=_AVAILABILITIES.get(message.availability, NodeAvailability.ACTIVE),
         roots=message.root_certificates,
         renew_certificate=message.renew_certificate,
+        api_port=_api_port_from_wire(message.api_port),
         trust_policy=message.trust_policy,
         has_access_policy=message.has_access_policy,
         reconnect_window_s=message.reconnect_window_ms / 1000,

@@ -1,18 +1,22 @@
-"""Report third-party nftables rules on the host that block published ports."""
+"""Report third-party nftables rules on the host that block published ports, or the API's."""
 
 from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Mapping
 from contextlib import closing, suppress
-from typing import Final
+from functools import cache, partial
+from typing import Any, Final
 
+from agent.core.input_drops import drops_port, select_input_chains
 from agent.core.port_drops import PortFlow, find_dropped_flows, select_foreign_chains
 from engine.adapters.network.nft_context import FirewallFailed, NftContext
 from engine.core.networks.nft_batch import parse_target
 from engine.core.overlay.mesh import Port
 from engine.overlay.state import OverlayState
 from skep.api.addresses import get_ip_version
+from skep.api.errors import SkepError
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 from skep.api.types.node_health import NodeProblem
 
@@ -64,6 +68,30 @@ def find_blocked_ports(flows: set[PortFlow]) -> list[NodeProblem]:
                 if dropped := find_dropped_flows(chain, listing, flows):
                     problems.append(_build_problem(name, dropped, flows - dropped))
     return problems
+
+
+async def find_blocking_chain(port: int) -> str:
+    """Return the chain that drops connections to a local TCP port; "" if none is known to."""
+    # The check is only advice, so rules that change meanwhile or have another form end it.
+    with suppress(SkepError, LookupError, TypeError, ValueError, AttributeError):
+        return await asyncio.to_thread(read_blocking_chain, port)
+    return ""
+
+
+def read_blocking_chain(port: int) -> str:
+    """Search this thread's network namespace for such a chain. Errors: FirewallFailed."""
+    with closing(NftContext()) as context:
+        for chain in select_input_chains(json.loads(context.run("list chains", as_json=True))):
+            if drops_port(chain, cache(partial(_list_rules, context, chain)), port):
+                return f"{chain['family']} {chain['table']} {chain['name']}"
+    return ""
+
+
+def _list_rules(context: NftContext, base_chain: Mapping[str, Any], name: str) -> list[Any]:
+    reference = {"family": base_chain["family"], "table": base_chain["table"], "name": name}
+    command = json.dumps({"nftables": [{"list": {"chain": reference}}]})
+    listing = json.loads(context.run(command, as_json=True))
+    return [item["rule"]["expr"] for item in listing["nftables"] if "rule" in item]
 
 
 def _build_problem(chain: str, dropped: set[PortFlow], allowed: set[PortFlow]) -> NodeProblem:

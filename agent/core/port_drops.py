@@ -75,7 +75,9 @@ def _evaluate_rules(
     for rule in (item["rule"]["expr"] for item in listing["nftables"] if "rule" in item):
         matches = [statement["match"] for statement in rule if "match" in statement]
         actions = {key for statement in rule for key in statement} - _PASSIVE_STATEMENTS - {"match"}
-        flows = {f for f in undecided if not any(_excludes(m, f, packet_ports[f]) for m in matches)}
+        flows = {
+            f for f in undecided if not any(excludes_flow(m, f, packet_ports[f]) for m in matches)
+        }
         if actions & _MAY_ACCEPT_ACTIONS:
             undecided -= flows
         elif actions and actions <= _DROPS and _is_simple_port_rule(matches, is_tracked=is_tracked):
@@ -85,14 +87,14 @@ def _evaluate_rules(
 
 
 def _is_simple_port_rule(matches: Sequence[_Json], *, is_tracked: bool) -> bool:
-    fields = {_get_matched_field(match) for match in matches}
+    fields = {get_matched_field(match) for match in matches}
     if "port" not in fields or "" in fields:
         return False
     # A `ct` condition never matches in a chain that runs before connection tracking.
     return is_tracked or not any("ct" in match["left"] for match in matches)
 
 
-def _get_matched_field(match: _Json) -> str:
+def get_matched_field(match: _Json) -> str:
     """Return the field that a condition tests; "" if it is negated or not understood."""
     left = match["left"]
     if match["op"] not in ("==", "in") or not isinstance(left, Mapping):
@@ -107,10 +109,10 @@ def _get_matched_field(match: _Json) -> str:
     return "protocol" if meta_key == "l4proto" else "state" if ct_key == "state" else ""
 
 
-def _excludes(match: _Json, flow: PortFlow, packet_port: int) -> bool:
+def excludes_flow(match: _Json, flow: PortFlow, packet_port: int) -> bool:
     """Return whether a condition can never match a new connection of the flow."""
     protocol = flow.protocol
-    match _get_matched_field(match):
+    match get_matched_field(match):
         case "port":
             number = flow.published if "ct" in match["left"] else packet_port
             header = match["left"].get("payload", {}).get("protocol", "th")

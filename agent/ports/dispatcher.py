@@ -12,6 +12,7 @@ from msgspec import Struct
 from agent.core.assignments import AssignmentsMessage
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Unavailable
+from skep.api.types.api_port import ApiPortOrder, ApiPortReport, SignedCertificate
 from skep.api.types.cluster_images import (
     FailedCopy,
     ImageGrant,
@@ -77,6 +78,7 @@ class SessionMessage:
     compatibility_level: str = ""  # "" from a manager before 0.4.0
     address_pools: tuple[str, ...] = ()
     node_blocks: tuple[str, ...] = ()  # networks that contain the addresses of nodes
+    api_port: ApiPortOrder | None = None
     link_mtu: int = 0  # the smallest MTU between nodes; 0 if none is below 1500 bytes
     has_wireguard: bool = False
 
@@ -202,6 +204,14 @@ class DispatcherClient(Protocol):
         `draining` lists the tasks that were removed from load balancing, but still have in-flight
         requests from this node's HTTP gateway.
         """
+        ...
+
+    async def sign_server_certificate(self, session_id: str, csr: bytes) -> SignedCertificate:
+        """Request a certificate for the API's TLS port. Errors: Conflict if the leader refuses."""
+        ...
+
+    async def report_api_port(self, session_id: str, report: ApiPortReport | None) -> None:
+        """Report the state of the API's TLS port; None once it is closed."""
         ...
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:

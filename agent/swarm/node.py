@@ -17,6 +17,7 @@ import msgspec
 import structlog
 
 from agent.access.replica import AccessSync
+from agent.api_port.port import ApiPort
 from agent.core.addresses import split_host_port
 from agent.core.manager_link import ManagerPeers
 from agent.core.node_state import KnownManager, SavedNodeState
@@ -95,6 +96,7 @@ class NodeEnv:
     watch_disks: Callable[[], Coroutine[Any, Any, None]]
     recover_hooks: Callable[[], Coroutine[Any, Any, None]]
     access: AccessSync
+    api_port: ApiPort
     report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
     serve_images: Callable[[], Coroutine[Any, Any, None]]
     collect_images: Callable[[], Coroutine[Any, Any, None]]
@@ -433,6 +435,7 @@ class SwarmNode:
             self._env.report_volumes(dispatcher),
             self._env.report_images(dispatcher, session_id),
             self._env.access.run(dispatcher, session_id),
+            self._env.api_port.run_session(dispatcher, session_id),
         ]
 
     def _schedule_samples(self, delay_s: float) -> None:
@@ -482,6 +485,7 @@ class SwarmNode:
     async def _on_session_message(self, message: SessionMessage) -> None:
         # Enable access control first: the node must not count as joined before it enforces it.
         await self._env.access.set_enabled(is_enabled=message.has_access_policy)
+        self._env.api_port.set_order(message.api_port)
         await self._env.set_trust_policy(message.trust_policy)
         await self._env.set_compatibility_level(message.compatibility_level)
         self._env.health.jitter_s = message.reconnect_window_s

@@ -39,6 +39,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
+from manager.state.queries.api_port import build_order
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.node_status import Registration, mark_left, mark_paused, mark_ready
 from manager.state.queries.scopes import get_access_policy
@@ -308,7 +309,8 @@ class AgentSessions:
         node = view.nodes.get(node_id)
         if node is None:
             raise NoSession
-        return build_session_info(node, session_id, self._get_cluster_info(view))
+        api_port = build_order(_get_cluster_or_default(view), node)
+        return build_session_info(node, session_id, self._get_cluster_info(view), api_port)
 
     def _get_cluster_info(self, view: View) -> ClusterSessionInfo:
         """Return the session info that all nodes share, cached until its inputs change."""

@@ -201,6 +201,7 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
         role=_ROLES[info.role],
         root_certificates=cluster_info.roots.encode(),
         renew_certificate=info.renew,
+        api_port=msgspec.msgpack.encode(info.api_port) if info.api_port else b"",
         trust_policy=cluster_info.trust_policy,
         has_access_policy=cluster_info.has_access_policy,
         reconnect_window_ms=round(cluster_info.reconnect_window_s * 1000),

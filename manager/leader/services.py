@@ -11,6 +11,7 @@ from typing import TypeVar
 from manager.access.feed import AccessFeed
 from manager.allocator.core.network_keys import SECRET_BYTES
 from manager.allocator.network_keys import NetworkKeyLoop
+from manager.api_port.ports import ApiPorts
 from manager.autoscale.loop import AutoscaleLoop
 from manager.ca.expire_join_tokens import JoinTokenLoop
 from manager.ca.issuer import Issuer
@@ -108,6 +109,7 @@ class LeaderServices:
     sessions: AgentSessions
     dispatch: DispatchLoop
     access_feed: AccessFeed
+    api_ports: ApiPorts
     node_broker: NodeBroker
     log_broker: LogBroker
     overlays: OverlayLoop
@@ -183,6 +185,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         sessions=sessions,
         dispatch=dispatch,
         access_feed=access_feed,
+        api_ports=ApiPorts(store, sessions),
         node_broker=node_broker,
         log_broker=log_broker,
         overlays=overlays,

@@ -72,6 +72,8 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.WireGuard/Report": _NODES,
     "/skep.v1.Access/Watch": _NODES,
     "/skep.v1.Access/Confirm": _NODES,
+    "/skep.v1.ApiPort/Sign": _NODES,
+    "/skep.v1.ApiPort/Report": _NODES,
     "/skep.v1.Identity/IssueToken": _NODES,
     "/skep.v1.CA/GetRootCertificate": _ALL,
     "/skep.v1.CA/GetSourceAddress": _ALL,

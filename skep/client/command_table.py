@@ -198,6 +198,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("cluster", "", "show the managers, and back up their state"),
         Entry("cluster status", "skep.client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "skep.client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),
+        Entry("cluster tls", "skep.client.commands.cluster_tls:COMMAND", "open the API's TLS port, with certificates from the cluster"),
+        Entry("cluster tls-ca", "skep.client.commands.cluster_tls:CA", "print the CA of that port"),
         Entry("cluster update", "skep.client.commands.cluster:UPDATE", "set the managers' election time-out and heartbeat interval"),
         Entry("cluster backup", "skep.client.commands.backup:BACKUP", "write the cluster to a file or a repository"),
         Entry("cluster verify", "agent.cli.verify_command:COMMAND", "verify a backup by reading all of it"),

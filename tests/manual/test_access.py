@@ -10,7 +10,6 @@ from dataclasses import dataclass
 import pytest
 
 from tests.fakes.id_tokens import build_github_claims
-from tests.integration.cluster.access import get_ca_file
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.services import running_tasks
 from tests.manual import shell
@@ -20,7 +19,6 @@ from tests.oidc.servers import JobIssuer, PersonProvider, format_exports, run_is
 from tests.support.waiting import wait_until
 
 pytestmark = [needs_hosts, pytest.mark.timeout(300)]
-HAS_TLS = True
 HEARTBEAT = "20s"
 
 
@@ -35,7 +33,7 @@ class Laptop:
     def __post_init__(self):
         self.directory = self.host.root / self.name
         self.directory.mkdir()
-        shutil.copy(get_ca_file(self.host), self.directory)
+        self.variables["CA_FINGERPRINT"] = self.host.get("/cluster/tls")["Fingerprint"]
         (self.directory / "compose.yaml").write_text(example("access.md", "compose.yaml"))
 
     def start(self, commands):
@@ -57,6 +55,7 @@ def laptops(swarm):
         servers = {"sso.example.com": corp, "token.actions.githubusercontent.com": github}
         issuers = {f"https://{n}": f"{s.issuer}\n    ca-file: {s.ca}" for n, s in servers.items()}
         (shell.home(manager) / "access.yaml").write_text(example("access.md", "policy", issuers))
+        shell.run(manager, example("access.md", "open"))
         shell.run(manager, example("access.md", "apply"))
         corp.set_account("alice", ["shop"])
         alice = Laptop(manager, "alice", {"BROWSER": corp.build_browser("alice")})

@@ -23,7 +23,6 @@ from tests.integration.node.images import (
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
-from tests.support.certificates import make_certificates
 
 pytestmark = needs_hosts
 
@@ -51,6 +50,7 @@ def load_images(nodes: Cluster) -> None:
 
 def run_as_nobody(laptop: Host, commands: str) -> str:
     setup = f"rm /run/skep.sock; unset DOCKER_HOST DOCKER_CONFIG; export HOME={shell.home(laptop)}"
+    setup += " SKEP_TOKEN=$(cat ci.token) no_proxy='*'"
     command = f"{AS_NOBODY} timeout 100 bash -ec {shlex.quote(commands)}"
     return shell.run(laptop, f"{setup}; {command}", timeout_s=120)
 
@@ -59,17 +59,10 @@ def run_as_nobody(laptop: Host, commands: str) -> str:
 def test_script_with_only_a_context_releases_debugs_drains_and_recovers() -> None:
     with hosts_on_a_lan(4) as (*nodes, laptop):
         manager, home = nodes[0], shell.home(laptop)
-        pki = make_certificates(shell.home(manager), manager.address)
-        manager.flags = (
-            *manager.flags, f"--host=tcp://{manager.address}:2376", "--tlsverify",
-            f"--tlscacert={pki}/ca.pem", f"--tlscert={pki}/server.pem",
-            f"--tlskey={pki}/server-key.pem",
-        )  # fmt: skip
         create_swarm(nodes, managers=1, heartbeat="5s")
         load_images(nodes)
-        (home / "certs").mkdir()
-        for source, name in (("ca", "ca"), ("client", "cert"), ("client-key", "key")):
-            shutil.copy(pki / f"{source}.pem", home / f"certs/{name}.pem")
+        shell.run(manager, example("ci.md", "setup"))
+        shutil.copy(shell.home(manager) / "ci.token", home)
         (home / "site.yml").write_text(example("ci.md", "site.yml", {"10m": "1s"}))
         os.chown(home, NOBODY, NOBODY)
         run_as_nobody(laptop, example("ci.md", "context", {"node1": manager.address}))

@@ -54,10 +54,11 @@ echo "nodes after the restart: $(docker node ls --format '{{.Status}}' | xargs)"
 echo "secrets after the restart: $(docker secret ls --format '{{.Name}}')"
 """
 _ACCESS_CHECKS = """
-certs=/var/lib/skep-cluster/certs
-curl -s --noproxy '*' --cacert $certs/ca.pem -o /dev/null -w 'dashboard: %{http_code}\\n' \\
+skep cluster tls-ca >/run/ca.pem
+curl -s --noproxy '*' --cacert /run/ca.pem -o /dev/null -w 'dashboard: %{http_code}\\n' \\
     https://10.199.0.11:2376/dashboard/
-DOCKER_CERT_PATH=$certs skep -H tcp://10.199.0.11:2376 --tlsverify auth whoami
+SKEP_TOKEN=$(skep token create --user alice) skep -H tcp://10.199.0.11:2376 --tlsverify \\
+    auth whoami --format 'token of {{.User}}'
 make down
 """
 _LEFTOVERS = """
@@ -120,7 +121,7 @@ def test_docker_command_releases_a_canary_on_three_nodes(tmp_path: Path) -> None
     assert "nodes after the restart: Ready Ready Ready\n" in output
     assert "secrets after the restart: greeting\n" in output
     assert "alice runs a container\n" in output
-    assert ("dashboard: 200\n" in output, "cert:ci" in output) == (True, True)
+    assert ("dashboard: 200\n" in output, "token of alice\n" in output) == (True, True)
     assert output.endswith("left: .\n")
 
 

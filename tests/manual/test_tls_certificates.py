@@ -16,9 +16,9 @@ from tests.manual.pages import example
 @pytest.mark.parametrize("host", ["node1", "192.0.2.11"])
 def test_server_and_client_verify_each_other(tmp_path: Path, host: str) -> None:
     script = (
-        example("login.md", "ca")
-        + example("login.md", "server-certificate")
-        + example("login.md", "client-certificate")
+        example("tls.md", "ca")
+        + example("tls.md", "server-certificate")
+        + example("tls.md", "client-certificate")
     )
     subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True, capture_output=True)
     server, client = (

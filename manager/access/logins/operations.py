@@ -24,6 +24,7 @@ from manager.access.logins.core.tokens import (
     list_valid_credentials,
 )
 from manager.state.core.transaction import Transaction
+from manager.state.queries.api_port import get_ca_fingerprint
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
@@ -86,15 +87,16 @@ async def remove_user(env: AccessEnv, name: str) -> AccessChangeResponse:
     return await _apply(env, lambda tx: users.remove_user(tx, users.require_user(tx, name)))
 
 
-def generate_token(prefix: str) -> tuple[str, str]:
-    """Return a random token, and its id."""
-    token = prefix + secrets.token_hex(_TOKEN_BYTES)
+def generate_token(prefix: str, fingerprint: str = "") -> tuple[str, str]:
+    """Return a random token that ends with a CA's fingerprint, if one is given, and its id."""
+    token = prefix + secrets.token_hex(_TOKEN_BYTES) + (fingerprint and f"_{fingerprint}")
     return token, compute_credential_id(token.encode())
 
 
 async def create_token(env: AccessEnv, caller: Caller, spec: TokenSpec) -> TokenResponse:
     """Return a new token, and store its digest. See `add_token` for errors."""
-    token, token_id = generate_token(ONE_TIME_TOKEN_PREFIX if spec.OneTime else TOKEN_PREFIX)
+    prefix = ONE_TIME_TOKEN_PREFIX if spec.OneTime else TOKEN_PREFIX
+    token, token_id = generate_token(prefix, get_ca_fingerprint(await env.store.read_current()))
     credential, user = await env.store.update(lambda tx: add_token(tx, caller, spec, token_id))
     if get_access_policy(env.store.view()) is None:
         warnings = [_NO_POLICY_WARNING]

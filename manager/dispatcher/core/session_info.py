@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import IssuanceState, Node
+from skep.api.types.api_port import ApiPortOrder
 from skep.api.types.nodes import NodeRole
 from skep.api.types.wireguard import WireGuardPhase
 
@@ -50,6 +51,7 @@ class SessionInfo(Struct, frozen=True):
     role: NodeRole
     availability: str
     renew: bool
+    api_port: ApiPortOrder | None = None
 
 
 def build_cluster_info(
@@ -103,7 +105,9 @@ def _find_successor_address(managers: Collection[Node], leader_id: str) -> str:
     return address
 
 
-def build_session_info(node: Node, session_id: str, cluster: ClusterSessionInfo) -> SessionInfo:
+def build_session_info(
+    node: Node, session_id: str, cluster: ClusterSessionInfo, api_port: ApiPortOrder | None = None
+) -> SessionInfo:
     """Build the session information for one node."""
     return SessionInfo(
         session_id=session_id,
@@ -111,4 +115,5 @@ def build_session_info(node: Node, session_id: str, cluster: ClusterSessionInfo)
         role=node.role,
         availability=node.spec.Availability,
         renew=node.certificate.state is IssuanceState.RENEW,
+        api_port=api_port,
     )

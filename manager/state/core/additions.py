@@ -42,6 +42,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "backup_writer_id": 4,
         "former_nodes": 4,
         "backups_paused_ns": 4,
+        "api_authorities": 4,
         "wireguard": 4,
     },
     RootCA: {"expiring_tokens": 3},

@@ -107,6 +107,24 @@ class ClusterWireGuard(Struct, frozen=True, kw_only=True):
     last_address: str = ""
 
 
+class ApiAuthority(Struct, frozen=True, kw_only=True):
+    """A CA that signs server certificates for the API's TLS port, in PEM."""
+
+    certificate: str
+    key: str
+
+    def __repr__(self) -> str:
+        return "ApiAuthority(...)"  # keeps the private key out of logs
+
+
+class ApiAuthorities(Struct, frozen=True, kw_only=True):
+    """The CAs of the API's TLS port. `fingerprint` is the SHA-256 of the managers' CA, in hex."""
+
+    managers: ApiAuthority
+    workers: ApiAuthority
+    fingerprint: str
+
+
 class Cluster(StoredObject, frozen=True, kw_only=True):
     """The cluster.
 
@@ -118,6 +136,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     former_nodes:   the nodes from before a restore whose places no new node has taken.
     backups_paused_ns:  the time of a restore from a repository, until the next backup of the
                     cluster. Meanwhile no schedule writes or deletes snapshots.
+    api_authorities:  None until a node asks for a certificate for the API's TLS port.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)
@@ -135,6 +154,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     backup_writer_id: str = ""
     former_nodes: list[FormerNode] = field(default_factory=list)
     backups_paused_ns: int = 0
+    api_authorities: ApiAuthorities | None = None
     wireguard: ClusterWireGuard = ClusterWireGuard()
 
     def __repr__(self) -> str:

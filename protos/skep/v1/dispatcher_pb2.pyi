@@ -108,7 +108,7 @@ class HostNetworks(_message.Message):
     def __init__(self, subnets: _Optional[_Iterable[str]] = ..., routes: _Optional[_Iterable[str]] = ..., bridges: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SessionMessage(_message.Message):
-    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address", "compatibility_level", "address_pools", "node_blocks", "link_mtu", "has_wireguard")
+    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address", "compatibility_level", "address_pools", "node_blocks", "link_mtu", "has_wireguard", "api_port")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
@@ -126,6 +126,7 @@ class SessionMessage(_message.Message):
     NODE_BLOCKS_FIELD_NUMBER: _ClassVar[int]
     LINK_MTU_FIELD_NUMBER: _ClassVar[int]
     HAS_WIREGUARD_FIELD_NUMBER: _ClassVar[int]
+    API_PORT_FIELD_NUMBER: _ClassVar[int]
     leader: Manager
     session_id: str
     heartbeat_period_ms: int
@@ -143,7 +144,8 @@ class SessionMessage(_message.Message):
     node_blocks: _containers.RepeatedScalarFieldContainer[str]
     link_mtu: int
     has_wireguard: bool
-    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ..., compatibility_level: _Optional[str] = ..., address_pools: _Optional[_Iterable[str]] = ..., node_blocks: _Optional[_Iterable[str]] = ..., link_mtu: _Optional[int] = ..., has_wireguard: _Optional[bool] = ...) -> None: ...
+    api_port: bytes
+    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ..., compatibility_level: _Optional[str] = ..., address_pools: _Optional[_Iterable[str]] = ..., node_blocks: _Optional[_Iterable[str]] = ..., link_mtu: _Optional[int] = ..., has_wireguard: _Optional[bool] = ..., api_port: _Optional[bytes] = ...) -> None: ...
 
 class Manager(_message.Message):
     __slots__ = ("node_id", "address", "weight")

@@ -18,6 +18,12 @@ def hide_tokens(text: str) -> str:
     return _TOKEN.sub(r"\1hidden", text)
 
 
+def get_token_fingerprint(token: str) -> str:
+    """Return the fingerprint of the managers' CA that a token ends with; "" if it has none."""
+    match = re.fullmatch(rf"{_TOKEN.pattern}_([0-9a-f]{{64}})", token)
+    return match[2] if match else ""
+
+
 def compute_credential_id(content: bytes) -> str:
     """Return the id of a token or of a DER-encoded certificate."""
     return hashlib.sha256(content).hexdigest()

@@ -68,6 +68,10 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "WhoAmI": classify("User Groups Method Rights"),
         "AccessDecision": classify(Reason=MESSAGE),
     },
+    "skep.api.types.api_port": {
+        "NodeApiPort": classify("ID Hostname Names", Message=ADMIN),
+        "ApiPortStatus": classify("Names ManagerCA WorkerCA Fingerprint", Warnings=ADMIN),
+    },
     "skep.api.types.audit": {
         "AuditRecord": classify(
             "ID Time User Credential CredentialID From Node Operation Verb Kind Object ObjectID Stack Details Result",

@@ -56,6 +56,7 @@ _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of 
 _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
 _KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
 _WIREGUARD: Final = MinRelease("0.4.0", "WireGuard settings")
+_TLS_PORTS: Final = MinRelease("0.4.0", "new CAs for the TLS port")
 _ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
 # fmt: off
@@ -86,6 +87,9 @@ SKEP_OPERATIONS: Final = (
     Operation("WireGuardRotate", "POST /cluster/wireguard/rotate", "update", "cluster", LEADER, since=_WIREGUARD),
     Operation("NodeWireGuardInspect", "GET /skep/wireguard", "inspect", "node", EVERY_NODE, level=CLUSTER),
 
+    Operation("TlsInspect", "GET /cluster/tls", "inspect", "cluster", LEADER, level=FILTERED),
+    Operation("TlsRotate", "POST /cluster/tls/rotate", "update", "cluster", LEADER, since=_TLS_PORTS),
+    Operation("TlsCaInspect", "GET /skep/tls/ca", "inspect", "system", DAEMON, level=PUBLIC),
     Operation("SigningKeyList", "GET /cluster/identity/keys", "inspect", "cluster", LEADER),
     Operation("SigningKeyRotate", "POST /cluster/identity/rotate", "update", "cluster", LEADER, since=IDENTITY_ROUTES),
     Operation("JsonWebKeySet", "GET /.well-known/jwks.json", "inspect", "system", HEALTH_PORT | METRICS_PORT, level=PUBLIC),

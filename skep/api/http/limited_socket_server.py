@@ -12,7 +12,7 @@ from skep.api.access.principal import Principal
 from skep.api.http.listeners import Listener
 from skep.api.http.protocol import HijackProtocol
 from skep.api.http.server import ApiServer
-from skep.api.http.server_tls import ServerTls
+from skep.api.http.server_tls import TlsSource
 
 MAX_CONNECTIONS: Final = 64
 
@@ -47,7 +47,7 @@ class LimitedSocketServer(ApiServer):
             if hasattr(connection, "transport"):  # unset if the client disconnected before setup
                 connection.abort()
 
-    def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
+    def _create_protocol(self, tls: TlsSource | None) -> asyncio.Protocol:
         self._connections = [c for c in self._connections if not c.disconnected.is_set()]
         if len(self._connections) >= MAX_CONNECTIONS:
             return _TooManyConnectionsProtocol()

@@ -19,7 +19,7 @@ import structlog
 from msgspec import Struct
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.http.server_tls import ServerTls, TlsFiles
+from skep.api.http.server_tls import ServerTls, TlsFiles, TlsSource
 
 log = structlog.get_logger(__name__)
 
@@ -85,7 +85,7 @@ class Listener:
     """A bound socket; `path` is its socket file, if it has one."""
 
     socket: socket.socket
-    tls: ServerTls | None = None
+    tls: TlsSource | None = None
     path: Path | None = None
 
     def unlink(self) -> None:
@@ -138,6 +138,23 @@ def listen(addresses: Sequence[Address], access: ListenerAccess) -> list[Listene
             listener.socket.close()
             listener.unlink()
         raise
+    return listeners
+
+
+def listen_on_port(port: int, tls: TlsSource) -> list[Listener]:
+    """Listen with TLS at a port on all of this machine's addresses. Errors: CannotListen."""
+    address_infos = [
+        (family, socket.SOCK_STREAM, 0, "", ("", port))
+        for family in (socket.AF_INET, socket.AF_INET6)
+    ]
+    listeners = _bind_all(address_infos, f"port {port}", tls)
+    try:
+        for listener in listeners:
+            listener.socket.listen()  # this can still fail, if two processes have bound the port
+    except OSError as error:
+        for listener in listeners:
+            listener.socket.close()
+        raise CannotListen(f"cannot listen on port {port}: {error.strerror}") from error
     return listeners
 
 
@@ -251,7 +268,7 @@ def _check_plain_tcp(host: str, display_name: str, access: ListenerAccess) -> No
 
 
 def _bind_all(
-    address_infos: Sequence[tuple[Any, ...]], display_name: str, tls: ServerTls | None
+    address_infos: Sequence[tuple[Any, ...]], display_name: str, tls: TlsSource | None
 ) -> list[Listener]:
     listeners: list[Listener] = []
     for family, kind, protocol, _, sockaddr in address_infos:

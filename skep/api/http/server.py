@@ -16,7 +16,7 @@ from skep.api.http.framing import ServerState
 from skep.api.http.listeners import Listener
 from skep.api.http.principals import FROM_DAEMON_SOCKET_KEY
 from skep.api.http.protocol import HijackProtocol
-from skep.api.http.server_tls import GetAuthority, ServerTls
+from skep.api.http.server_tls import GetAuthority, TlsSource
 from skep.api.http.tls import TlsProtocol
 from skep.api.http.unauthenticated import ON_AUTHENTICATED_KEY, UnauthenticatedConnections
 from skep.api.http.uvicorn_connection import Uvicorn
@@ -120,7 +120,7 @@ class ApiServer:
         for acceptor in self._acceptors:
             await acceptor.close()
 
-    def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
+    def _create_protocol(self, tls: TlsSource | None) -> asyncio.Protocol:
         request_state: dict[str, object] = {**self._request_state}
         http = HijackProtocol(self._site, request_state)
         if tls is None:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 import structlog
 
@@ -58,8 +58,66 @@ class ServerContext(ssl.SSLContext):
     requires_login: bool = True
 
 
+class TlsSource(Protocol):
+    """Provides the context for each new connection to a TLS port."""
+
+    def get_context(self) -> ServerContext:
+        """Return the context for the current certificate and policy."""
+        ...
+
+    def start(self, get_authority: GetAuthority) -> None:
+        """Start following the policy."""
+        ...
+
+    async def stop(self) -> None:
+        """Stop any background work."""
+        ...
+
+    def request_reload(self, files: TlsFiles | None = None) -> None:
+        """Read the certificate again, if it comes from files."""
+        ...
+
+
+class LoginTls:
+    """A `TlsSource` with a certificate in memory, for a port that admits only users who log in.
+
+    Without a policy, a client still completes the handshake, and may then call public operations.
+    """
+
+    def __init__(self) -> None:
+        self._get_authority: GetAuthority = lambda: None
+        self._contents = _PemContents(b"", b"", None)
+        self._authority = ""
+        self._context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
+
+    def set_certificate(self, chain: bytes, key: bytes) -> None:
+        """Use this certificate for new connections. Errors: SSLError."""
+        contents = _PemContents(chain, key, None)
+        if contents != self._contents:
+            self._context = _build_context(contents, self._authority, requires_login=True)
+            self._contents = contents
+
+    def get_context(self) -> ServerContext:
+        """See TlsSource."""
+        authority = self._get_authority() or ""
+        if authority != self._authority:
+            self._context = _build_context(self._contents, authority, requires_login=True)
+            self._authority = authority
+        return self._context
+
+    def start(self, get_authority: GetAuthority) -> None:
+        """See TlsSource."""
+        self._get_authority = get_authority
+
+    async def stop(self) -> None:
+        """See TlsSource."""
+
+    def request_reload(self, files: TlsFiles | None = None) -> None:
+        """See TlsSource."""
+
+
 class ServerTls:
-    """Provides the context for each new connection.
+    """A `TlsSource` with the certificates of the process's own configuration.
 
     Every change creates a new context. It has new keys for session tickets, so a client cannot
     resume a session that older settings admitted.
@@ -118,24 +176,9 @@ class ServerTls:
             self._last_failure = None
 
     def _build_context(self, contents: _PemContents, authority: str | None) -> ServerContext:
-        """Return a context for TLS 1.2 or newer. Errors: SSLError."""
-        context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
-        context.requires_login = self._files.verify
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
-        context.options |= ssl.OP_NO_RENEGOTIATION
-        with open_memory_file(contents.chain) as chain, open_memory_file(contents.key) as key:
-            context.load_cert_chain(chain, key, self._passphrase)  # OpenSSL must never prompt
-        if contents.ca is not None:
-            with open_memory_file(contents.ca) as path:
-                context.load_verify_locations(path)
-        if authority:
-            context.load_verify_locations(cadata=authority)
-        if authority is not None:
-            context.verify_mode = ssl.CERT_OPTIONAL
-        elif self._files.verify:
-            context.verify_mode = ssl.CERT_REQUIRED
-        allow_partial_chain(context)
-        return context
+        return _build_context(
+            contents, authority, self._passphrase, requires_login=self._files.verify
+        )
 
     async def _watch_files(self) -> None:
         while True:
@@ -143,6 +186,29 @@ class ServerTls:
                 await asyncio.wait_for(self._is_reload_requested.wait(), POLL_INTERVAL_S)
             self._is_reload_requested.clear()
             await self.reload()
+
+
+def _build_context(
+    contents: _PemContents, authority: str | None, passphrase: str = "", *, requires_login: bool
+) -> ServerContext:
+    """Return a context for TLS 1.2 or newer. Errors: SSLError."""
+    context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
+    context.requires_login = requires_login
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.options |= ssl.OP_NO_RENEGOTIATION
+    with open_memory_file(contents.chain) as chain, open_memory_file(contents.key) as key:
+        context.load_cert_chain(chain, key, passphrase)  # OpenSSL must never prompt
+    if contents.ca is not None:
+        with open_memory_file(contents.ca) as path:
+            context.load_verify_locations(path)
+    if authority:
+        context.load_verify_locations(cadata=authority)
+    if authority is not None:
+        context.verify_mode = ssl.CERT_OPTIONAL
+    elif requires_login:
+        context.verify_mode = ssl.CERT_REQUIRED
+    allow_partial_chain(context)
+    return context
 
 
 def _read(files: TlsFiles) -> _PemContents:

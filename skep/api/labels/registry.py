@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.table import (
+    api_port,
     autoscale,
     backups,
     cluster,
@@ -43,6 +44,7 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
         privileges,
         secrets,
         vault,
+        api_port,
         cluster,
     )
     for row in vars(module).values()

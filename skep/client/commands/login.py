@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 import sys
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from msgspec.structs import replace
-
-from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unauthenticated
+from skep.api.errors import Conflict, NotFound, SkepError
 from skep.api.types.logins import (
     AccessChangeResponse,
     CertificateRequest,
@@ -24,17 +23,23 @@ from skep.api.types.logins import (
 from skep.api.types.providers import LoginProvider
 from skep.client.command import Command, UsageError
 from skep.client.connection.api_client import ApiClient, ErrorResponse
+from skep.client.connection.pinning import parse_fingerprint
 from skep.client.connection.resolve import choose_context, read_context_endpoint
 from skep.client.connection.token import TOKEN_VARIABLE, check_token, read_token_variable
-from skep.client.connection.transport import UnverifiedServer
-from skep.client.core.endpoint import Endpoint, TlsFiles, parse_endpoint
+from skep.client.core.endpoint import Endpoint
 from skep.client.docker_config import DEFAULT_CONTEXT, get_config_dir
 from skep.client.login.contexts import LoginContext, LoginRecord
 from skep.client.login.keys import create_key_and_request
+from skep.client.login.trust import KnownTrust, approve, connect_to_manager
+from skep.client.login.workers import (
+    derive_context_name,
+    name_workers,
+    parse_tls_address,
+    write_workers,
+)
 from skep.client.output.terminal import print_lines, print_warnings
 from skep.client.times import format_unix_time, parse_lifetime_s
 
-_TLS_PORT = 2376
 _MAX_TOKEN_CHARS = 1024
 
 
@@ -75,8 +80,13 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         "--worker",
         action="append",
         default=[],
-        metavar="ADDRESS",
-        help="also write a context for this node's TLS port, for docker run, compose and builds",
+        metavar="NODE",
+        help="also write a context for this node (name or address), for containers and builds",
+    )
+    parser.add_argument(
+        "--ca-fingerprint",
+        metavar="SHA256",
+        help="the fingerprint that `skep cluster tls` prints (default: the one in the token)",
     )
     parser.add_argument("--use", action="store_true", help="make the context the current one")
     parser.add_argument(
@@ -86,67 +96,43 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _log_in(args: argparse.Namespace) -> None:
     context, endpoint, previous = _choose_target(args)
-    workers = _plan_worker_contexts(args, context, is_renewal=bool(previous.Host))
-    if _only_adds_workers(args, previous):
-        _write_worker_contexts(args, context, workers)
-        if args.use:
-            context.make_current()
-        return
-    ca_file = _choose_ca_file(args, context if previous.Host else None)
-    ca = _read_ca(ca_file)
+    config_dir = get_config_dir(args)
+    workers = name_workers(config_dir, context, args.worker, may_replace=args.force)
+    if not _only_adds_workers(args, previous):
+        _write_login(args, context, endpoint, previous)
+    elif args.use:
+        context.make_current()
+    write_workers(config_dir, context, workers)
+
+
+def _write_login(
+    args: argparse.Namespace, context: LoginContext, endpoint: Endpoint, previous: LoginRecord
+) -> None:
+    known = _collect_trust(args, context, previous)
     context.check_writable()
-    # The old certificate is not presented, since it may have expired.
-    api = ApiClient(replace(endpoint, tls=TlsFiles(should_verify=True, ca=ca_file)))
     key, csr = create_key_and_request()
     request = CertificateRequest(CSR=csr, TTL=args.ttl)
-    _check_connection(api)
-    response, provider = _request_certificate(api, args, request, previous)
-    login = LoginRecord(str(endpoint), response.User, response.Expires, provider)
+    # The old certificate is not presented, since it may have expired.
+    connection = connect_to_manager(endpoint, known)
+    approve_ca = partial(approve, connection, known)
+    response, provider = _request_certificate(connection.api, args, request, previous, approve_ca)
+    fingerprint = connection.offered.fingerprint if connection.offered else ""
+    login = LoginRecord(str(endpoint), response.User, response.Expires, provider, fingerprint)
     if not previous.Host:  # any worker contexts belong to the login that is being replaced
         _remove_worker_contexts(args, context)
-    context.write(login, key, response.Certificate, ca)
+    context.write(login, key, response.Certificate, connection.ca)
     if args.use:
         context.make_current()
     print_warnings(response.Warnings)
     print_lines(_describe_login(args, context, login))
-    _write_worker_contexts(args, context, workers)
 
 
 def _only_adds_workers(args: argparse.Namespace, previous: LoginRecord) -> bool:
     """Return whether the command only adds --worker contexts to a login that is still valid."""
     has_auth_flags = args.token_stdin or args.flow or args.id_token_file or args.provider
     has_login_flags = has_auth_flags or args.address or args.host or args.ttl or args.tlscacert
+    has_login_flags = has_login_flags or args.ca_fingerprint
     return bool(args.worker) and not has_login_flags and previous.Expires > time.time()
-
-
-def _plan_worker_contexts(
-    args: argparse.Namespace, login: LoginContext, *, is_renewal: bool
-) -> dict[str, str]:
-    """Map each worker context's name to its address. Errors: Conflict."""
-    existing = login.list_workers()
-    workers = dict(existing) if is_renewal else {}
-    for endpoint in map(_parse_address, args.worker):
-        name = f"{login.name}-{_derive_context_name(endpoint)}"
-        is_name_taken = LoginContext(get_config_dir(args), name).exists() and name not in existing
-        if is_name_taken and not args.force:
-            raise Conflict(f'the context "{name}" exists: replace it with --force')
-        workers[name] = str(endpoint)
-    return workers
-
-
-def _write_worker_contexts(
-    args: argparse.Namespace, login: LoginContext, workers: dict[str, str]
-) -> None:
-    config_dir = get_config_dir(args)
-    new_hosts = {str(_parse_address(address)) for address in args.worker}
-    for name, host in workers.items():
-        LoginContext(config_dir, name).write_worker(login, host)
-        print_lines([f"For containers and builds on {host}: docker --context {name}"])
-        if host in new_hosts:
-            try:
-                ApiClient(read_context_endpoint(config_dir, name)).call("GET", "/version")
-            except SkepError as error:
-                print_warnings([f'the context "{name}" does not work now: {error.message}'])
 
 
 def _remove_worker_contexts(args: argparse.Namespace, login: LoginContext) -> None:
@@ -154,32 +140,23 @@ def _remove_worker_contexts(args: argparse.Namespace, login: LoginContext) -> No
         LoginContext(get_config_dir(args), name).remove()
 
 
-def _derive_context_name(endpoint: Endpoint) -> str:
-    return re.sub(r"[^a-zA-Z0-9.-]+", "-", endpoint.host).strip("-")
-
-
-def _check_connection(api: ApiClient) -> None:
-    """Check the connection before prompting the user, and explain likely TLS errors."""
-    try:
-        api.call("GET", "/_ping")
-    except UnverifiedServer as error:
-        advice = "Use a name that the certificate lists, and give its CA with --tlscacert."
-        raise SkepError(f"{error.message}\n{advice}") from error
-    except Unauthenticated as error:
-        raise SkepError(
-            f"{api.endpoint} accepts no logins: its cluster has no access policy, or its version "
-            "of Skep is too old"
-        ) from error
-
-
 def _request_certificate(
-    api: ApiClient, args: argparse.Namespace, request: CertificateRequest, previous: LoginRecord
+    api: ApiClient,
+    args: argparse.Namespace,
+    request: CertificateRequest,
+    previous: LoginRecord,
+    approve_ca: Callable[[str], None],
 ) -> tuple[LoginResponse, str]:
-    """Authenticate the user; return the login response, and the provider if one was used."""
+    """Authenticate the user; return the login response, and the provider if one was used.
+
+    `approve_ca` gets the cluster's token, if there is one, and raises unless the server is trusted.
+    """
     providers = _find_providers(api, args, previous)
     if providers is None:
         body = TokenLoginRequest(CSR=request.CSR, TTL=request.TTL, Token=_read_token(args))
+        approve_ca(body.Token)
         return api.post("/cluster/access/login", LoginResponse, body=body), ""
+    approve_ca("")
     from skep.client.oidc.id_token import IdTokenOptions, prepare_login  # noqa: PLC0415 - slow to import
 
     options = IdTokenOptions(
@@ -247,9 +224,9 @@ def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, Lo
         address = os.environ["DOCKER_HOST"]
     if not address:
         context, previous = _find_login(args, "name a manager: `skep login ADDRESS`")
-        return context, _parse_address(previous.Host), previous
-    endpoint = _parse_address(address)
-    name = args.context or _derive_context_name(endpoint)
+        return context, parse_tls_address(previous.Host), previous
+    endpoint = parse_tls_address(address)
+    name = args.context or derive_context_name(endpoint.host)
     context = LoginContext(get_config_dir(args), name)
     login = context.read_login()
     if login is not None and login.Host == str(endpoint):
@@ -273,26 +250,20 @@ def _find_login(args: argparse.Namespace, advice: str) -> tuple[LoginContext, Lo
     return context, login
 
 
-def _parse_address(address: str) -> Endpoint:
-    endpoint = parse_endpoint(address.removeprefix("https://").rstrip("/"), default_port=_TLS_PORT)
-    if endpoint.scheme != "tcp":
-        raise UsageError("a login needs a TLS port: over a socket or ssh, you are your Unix user")
-    return endpoint
-
-
-def _choose_ca_file(args: argparse.Namespace, existing_context: LoginContext | None) -> Path | None:
-    """Return the CA bundle that verifies the manager, or None to use the system CAs."""
+def _collect_trust(
+    args: argparse.Namespace, context: LoginContext, previous: LoginRecord
+) -> KnownTrust:
     if args.tlscacert:
-        return Path(args.tlscacert)
-    directory = existing_context.tls_dir if existing_context else os.environ.get("DOCKER_CERT_PATH")
-    return Path(directory, "ca.pem") if directory and Path(directory, "ca.pem").exists() else None
-
-
-def _read_ca(file: Path | None) -> bytes | None:
-    try:
-        return None if file is None else file.read_bytes()
-    except OSError as error:
-        raise InvalidArgument(f"cannot read {file}: {error.strerror}") from error
+        if args.ca_fingerprint is not None:
+            raise UsageError("name the CA once: either with --tlscacert or with --ca-fingerprint")
+        return KnownTrust(ca_file=Path(args.tlscacert), is_explicit=True)
+    directory = context.tls_dir if previous.Host else os.environ.get("DOCKER_CERT_PATH")
+    ca_file = Path(directory, "ca.pem") if directory else None
+    return KnownTrust(
+        ca_file=ca_file if ca_file and ca_file.exists() else None,
+        is_pinned=bool(previous.Fingerprint),
+        fingerprint="" if args.ca_fingerprint is None else parse_fingerprint(args.ca_fingerprint),
+    )
 
 
 def _describe_login(
@@ -348,14 +319,16 @@ LOGIN = Command(
     "this machine.\n\n"
     "If the cluster has an OIDC provider, you log in there, and a CI job uses its ID token. A "
     f"cluster token is read from --token-stdin, the variable {TOKEN_VARIABLE}, or a prompt.\n\n"
-    "The context is named after the manager's host, unless --context gives a name. --tlscacert "
-    "FILE names the CA that verifies the manager, instead of the system's CAs. Without an address, "
-    "the command renews the login of the current context.\n\n"
+    "The context is named after the manager's host, unless --context gives a name. Without an "
+    "address, the command renews the login of the current context.\n\n"
+    "Before it sends a credential, it verifies the cluster's CA by the fingerprint in the token or "
+    "in --ca-fingerprint, or else asks. For a manager with its own certificate, --tlscacert FILE "
+    "names the CA, instead of the system's CAs.\n\n"
     "Services and stacks need a manager; containers and builds run on the node that docker is "
-    "connected to. --worker writes a context CONTEXT-HOST for such a node, which renewals and "
+    "connected to. --worker writes a context CONTEXT-NODE for such a node, which renewals and "
     "`skep logout` include. Without an address it adds the context to the current login.",
     examples=(
-        "skep login node1 --tlscacert ca.pem --context prod --use",
+        "skep login node1 --context prod --use",
         "skep login node1:2376 --token-stdin < token.txt",
         "skep login node1 --provider corp --flow device",
         "skep login --worker node3",

@@ -12,8 +12,11 @@ import argparse
 import os
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from skep.api.errors import InvalidArgument, SkepError
 from skep.client.command import UsageError
+from skep.client.connection.token import TOKEN_VARIABLE, read_token_variable
 from skep.client.core.endpoint import DEFAULT_SOCKET, Endpoint, TlsFiles, parse_endpoint
 from skep.client.docker_config import (
     DEFAULT_CONTEXT,
@@ -38,7 +41,8 @@ def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
         from skep.client.connection.rootless import find_rootless_address  # noqa: PLC0415 - rare
 
         address = find_rootless_address()
-    return parse_endpoint(address, tls)
+    endpoint = parse_endpoint(address, tls)
+    return endpoint if args.tlscacert else _pin_ca_by_token(endpoint)
 
 
 def choose_context(args: argparse.Namespace) -> str:
@@ -73,11 +77,25 @@ def read_context_endpoint(config_dir: Path, name: str) -> Endpoint:
         raise InvalidArgument(
             f'context "{name}" has no address: set one with `docker context update`'
         )
-    files = [_find_file(tls_dir / file) for file in ("ca.pem", "cert.pem", "key.pem")]
-    uses_tls = daemon.SkipTLSVerify or any(files)
+    ca, cert, key = (_find_file(tls_dir / file) for file in ("ca.pem", "cert.pem", "key.pem"))
+    uses_tls = daemon.SkipTLSVerify or ca or cert or key
     return parse_endpoint(
-        daemon.Host, TlsFiles(not daemon.SkipTLSVerify, *files) if uses_tls else None
+        daemon.Host, TlsFiles(not daemon.SkipTLSVerify, ca, cert, key) if uses_tls else None
     )
+
+
+def _pin_ca_by_token(endpoint: Endpoint) -> Endpoint:
+    """If there is no CA file, get the CA whose fingerprint is in SKEP_TOKEN from the manager."""
+    tls, token = endpoint.tls, read_token_variable()
+    if not (token and tls and tls.should_verify and tls.ca) or _find_file(tls.ca):
+        return endpoint
+    from skep.api.access.credentials import get_token_fingerprint  # noqa: PLC0415 - slow to import
+    from skep.client.connection.pinning import fetch_pinned_ca  # noqa: PLC0415 - slow to import
+
+    if not (fingerprint := get_token_fingerprint(token)):
+        return endpoint
+    ca = fetch_pinned_ca(endpoint, fingerprint, TOKEN_VARIABLE)
+    return replace(endpoint, tls=replace(tls, ca=None, ca_pem=ca.pem))
 
 
 def _choose_tls_files(args: argparse.Namespace) -> TlsFiles | None:

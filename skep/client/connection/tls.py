@@ -16,6 +16,11 @@ from skep.client.connection.transport import SocketTransport, UnverifiedServer
 from skep.client.core.endpoint import Endpoint, TlsFiles
 
 _CHUNK_BYTES = 256 * 1024
+_UNKNOWN_ISSUER = 20  # OpenSSL's X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
+_OTHER_CA_ADVICE = (
+    "\nIf the cluster has replaced its CA, or the node has another role now, run `skep login` with "
+    "a manager's address."
+)
 
 
 class TlsTransport:
@@ -23,6 +28,7 @@ class TlsTransport:
 
     def __init__(self, endpoint: Endpoint, files: TlsFiles, timeout_s: float) -> None:
         self._endpoint = endpoint
+        self._is_login = files.ca is not None and "contexts" in files.ca.parts
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         context = _load_context(files)
         self._socket = SocketTransport(endpoint, timeout_s)
@@ -108,6 +114,11 @@ class TlsTransport:
         if isinstance(error, ssl.SSLCertVerificationError):
             return UnverifiedServer(
                 f"cannot verify the certificate of {self._endpoint}: {error.verify_message}"
+                + (
+                    _OTHER_CA_ADVICE
+                    if self._is_login and error.verify_code == _UNKNOWN_ISSUER
+                    else ""
+                )
             )
         if "alert certificate expired" in reason:
             return Unauthenticated(
@@ -131,6 +142,8 @@ def _load_context(files: TlsFiles) -> ssl.SSLContext:
         if not files.should_verify:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
+        elif files.ca_pem:
+            context.load_verify_locations(cadata=files.ca_pem)
         elif files.ca is None:
             context.load_default_certs()
         else:

@@ -10,6 +10,8 @@ from skep.api.errors import InvalidArgument
 from skep.client.core.endpoint import Endpoint
 
 TOKEN_VARIABLE = "SKEP_TOKEN"  # noqa: S105 - not a password
+WORKER_CA_HEADER = b"# Skep workers\n"
+"""The first line of a worker context's CA file. A worker could replay a token, so it gets none."""
 
 
 def read_token_variable() -> str:
@@ -32,7 +34,7 @@ def check_token(token: str, source: str) -> None:
 def build_token_headers(endpoint: Endpoint) -> dict[str, str]:
     """Return the Authorization header, if a token should be sent. Errors: InvalidArgument."""
     token = read_token_variable()
-    if not token or endpoint.scheme != "tcp":
+    if not token or endpoint.scheme != "tcp" or _trusts_workers(endpoint):
         return {}
     from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX
 
@@ -44,6 +46,16 @@ def build_token_headers(endpoint: Endpoint) -> dict[str, str]:
             f"refusing to send {TOKEN_VARIABLE} to {endpoint} without verified TLS: add --tlsverify"
         )
     return {"Authorization": f"Bearer {token}"}
+
+
+def _trusts_workers(endpoint: Endpoint) -> bool:
+    if endpoint.tls is None or endpoint.tls.ca is None or not os.path.isfile(endpoint.tls.ca):
+        return False
+    try:
+        with endpoint.tls.ca.open("rb") as file:
+            return file.read(len(WORKER_CA_HEADER)) == WORKER_CA_HEADER
+    except OSError:  # the connection reports this
+        return False
 
 
 def _is_loopback(host: str) -> bool:

@@ -16,12 +16,13 @@ _FORMS = "write unix://PATH, tcp://HOST:PORT or ssh://[USER@]HOST[:PORT]"
 
 
 class TlsFiles(Struct, frozen=True):
-    """The TLS settings of a client. Without `ca`, the system CAs verify the daemon."""
+    """The TLS settings of a client. Without `ca` and `ca_pem`, the system CAs verify the daemon."""
 
     should_verify: bool
     ca: Path | None = None
     certificate: Path | None = None
     key: Path | None = None
+    ca_pem: str = ""
 
 
 class Endpoint(Struct, frozen=True):

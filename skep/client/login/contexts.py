@@ -25,12 +25,17 @@ _WORKER_KEY = "SkepWorker"
 
 
 class LoginRecord(Struct, frozen=True):
-    """The metadata of a context that `skep login` wrote. `Provider` is "" for a token login."""
+    """The metadata of a context that `skep login` wrote.
+
+    Provider:     "" for a token login.
+    Fingerprint:  of the CA that the manager has offered; "" if the CA came from elsewhere.
+    """
 
     Host: str = ""
     User: str = ""
     Expires: int = 0
     Provider: str = ""
+    Fingerprint: str = ""
 
 
 class WorkerRecord(Struct, frozen=True):
@@ -81,12 +86,16 @@ class LoginContext:
                     workers[str(content.get("Name"))] = worker.Host
         return workers
 
-    def write_worker(self, login: LoginContext, host: str) -> None:
-        """Create or replace this context to point at `host`, copying the TLS files of `login`."""
-        ca_file = login.tls_dir / "ca.pem"
+    def read_ca(self) -> bytes | None:
+        """Return the CAs that verify the server; None if the system's do."""
+        ca_file = self.tls_dir / "ca.pem"
+        with self._translate_errors():
+            return ca_file.read_bytes() if ca_file.exists() else None
+
+    def write_worker(self, login: LoginContext, host: str, ca: bytes | None) -> None:
+        """Create or replace this context to point at `host`, with the certificate of `login`."""
         with self._translate_errors():
             key, certificate = ((login.tls_dir / n).read_text() for n in ("key.pem", "cert.pem"))
-            ca = ca_file.read_bytes() if ca_file.exists() else None
         metadata = {
             "Description": f"Skep node of {login.name}",
             _WORKER_KEY: WorkerRecord(host, login.name),

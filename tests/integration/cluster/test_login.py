@@ -58,7 +58,7 @@ def swarm() -> Iterator[Cluster]:
         flags = follower.flags
         add_tls_ports(hosts)
         paths = {"/etc/skep": str(follower.root)}
-        settings = json.loads(example("login.md", "daemon", paths))
+        settings = json.loads(example("tls.md", "daemon", paths))
         settings |= json.loads(example("dashboard-hosting.md", "daemon"))
         worker.flags = (*worker.flags, "--dashboard")
         follower.flags = (*flags, "--host", settings.pop("hosts")[1])
@@ -93,9 +93,12 @@ def test_manual_adds_a_user_who_logs_in_and_out(swarm: Cluster, container: str) 
     _, follower, worker = swarm
     shell.run(follower, example("login.md", "add-user"))
 
-    output = run_on_laptop(follower, example("login.md", "login", {"node1": follower.address}))
+    login = example("login.md", "login", {"node1": f"{follower.address} --tlscacert ca.pem"})
+    output = run_on_laptop(follower, login)
     listing = run_on_laptop(follower, example("login.md", "worker", {"node3": worker.address}))
-    variables = example("login.md", "worker-variables", {"node3": worker.address})
+    variables = example(
+        "login.md", "worker-variables", {"192.0.2.13": worker.address, "node3": worker.address}
+    )
     assert container[:12] in run_on_laptop(follower, variables)
     run_on_laptop(follower, example("login.md", "logout"))
 
@@ -128,7 +131,11 @@ def test_manual_uses_a_token_with_skep_curl_and_docker_py(swarm: Cluster) -> Non
     follower, names = swarm[1], {"node1": swarm[1].address}
     grant = "skep grant add viewer --user monitor --scope '*'"
     shell.run(follower, example("login.md", "token") + grant)
-    commands = example("login.md", "use-token", names)
+    own_ca = {
+        "skep cluster tls-ca node1 > ca.pem": "",
+        "--tlsverify": "--tlsverify --tlscacert ca.pem",
+    }
+    commands = example("login.md", "use-token", own_ca | names)
     script = shlex.quote(example("login.md", "docker-py", names))
 
     output = run_on_laptop(follower, f"{commands}{sys.executable} -c {script}")

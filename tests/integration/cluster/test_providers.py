@@ -80,7 +80,9 @@ def test_browser_login_gives_the_rights_of_the_current_groups(host: Host, corp: 
     corp.set_account("alice", ["shop"])
     browser = corp.build_browser("alice")
 
-    assert "as corp:alice" in run(host, "alice", example("providers.md", "login"), BROWSER=browser)
+    own_ca = {'--ca-fingerprint "$CA_FINGERPRINT"': "--tlscacert ca.pem"}
+    login = example("providers.md", "login", own_ca)
+    assert "as corp:alice" in run(host, "alice", login, BROWSER=browser)
     run(host, "alice", "echo hello | docker --context prod config create shop_page -")
     assert "permission denied" in run(host, "alice", "docker --context prod swarm unlock-key", 1)
 

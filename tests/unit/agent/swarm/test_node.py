@@ -30,6 +30,7 @@ from tests.fakes.relays import FakeRelays
 from tests.fakes.wireguard_device import idle_wireguard
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
 from tests.support.waiting import step_until
+from tests.unit.agent.api_port.harness import create_port
 from tests.unit.agent.swarm.harness import no_host_networks
 
 ADDRESSES = NodeAddresses("0.0.0.0:2377", "10.0.0.9:2377", "", "10.0.0.9")
@@ -79,6 +80,7 @@ class NodeHarness:
                 set_address_ranges=lambda *_: None,
                 health=HealthMonitor(FakeClock(), lambda: 0.0),
                 access=AccessSync(AccessReplica()),
+                api_port=create_port(),
                 report_volumes=lambda _: asyncio.Event().wait(),
                 serve_images=follow_no_events,
                 collect_images=follow_no_events,

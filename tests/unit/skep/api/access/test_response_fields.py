@@ -41,6 +41,7 @@ TYPES_OUTSIDE_RESPONSES = {
     *("NetworkingConfig", "StackSpec", "TokenSpec", "UserSpec", "_UpdateConfig"),
     *("KeptLogSelector", "LogOptions"),  # of managers' requests to nodes
     *("TaskTraffic", "TrafficReport"),  # of heartbeats
+    *("ApiPortOrder", "ApiPortReport", "SignedCertificate"),  # between nodes and the leader
     *("LoginProvider", "LoginResponse"),  # of public operations
     *("UnlockKeyResponse", "UserStatus"),  # for administrators
 }

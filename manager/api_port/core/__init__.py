@@ -1,0 +1,1 @@
+"""Pure decisions about the API's TLS port."""

@@ -1,0 +1,123 @@
+"""The node follows the leader's order, renews its certificate, and survives a damaged file."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+
+from msgspec.structs import replace
+
+from manager.api_port.authorities import create_authorities, sign_server_certificate
+from skep.api.errors import Conflict, Unavailable
+from skep.api.types.api_port import ApiPortOrder, ApiPortState, SignedCertificate
+from skep.pki.certificates import verify_csr
+from skep.process.tasks import cancel
+from tests.fakes.clock import FakeClock
+from tests.unit.agent.api_port.harness import create_port
+
+ORDER = ApiPortOrder(port=2376, revision="a", is_manager=True, may_store_key=True)
+
+
+class Surroundings:
+    """A node's listener and its leader."""
+
+    def __init__(self):
+        self.clock = FakeClock()
+        self.authority = create_authorities(self.clock.now_ns()).managers
+        self.revision, self.error = "a", None
+        self.identity = self.report = None
+        self.requests = 0
+
+    async def serve(self, _port, identity, *, has_dashboard):
+        self.identity = identity
+
+    async def close(self):
+        self.identity = None
+
+    async def sign_server_certificate(self, _session_id, csr):
+        self.requests += 1
+        if self.error:
+            raise self.error
+        key, now_ns = verify_csr(csr), self.clock.now_ns()
+        pem = sign_server_certificate(self.authority, key, "n1", ["node1"], now_ns)
+        return SignedCertificate(certificate=pem, authority="", revision=self.revision)
+
+    async def report_api_port(self, _session_id, report):
+        self.report = report
+
+    async def wait_for(self, condition, step_s=1):
+        async with asyncio.timeout(30):
+            while not condition():
+                self.clock.advance(step_s)
+                await asyncio.sleep(0)
+
+    async def wait_for_state(self, state):
+        await self.wait_for(lambda: self.report and self.report.state is state)
+
+
+@asynccontextmanager
+async def run_port(tmp_path, **options):
+    world = Surroundings()
+    port = create_port(tmp_path / "api-port.json", world.clock, **options)
+    await port.load()
+    port.set_order(ORDER)
+    tasks = [asyncio.create_task(loop) for loop in (port.run(world), port.run_session(world, "s"))]
+    try:
+        yield port, world
+    finally:
+        await cancel(*tasks)
+
+
+async def test_certificate_and_key_are_replaced_before_they_expire(tmp_path):
+    async with run_port(tmp_path) as (port, world):
+        await world.wait_for(lambda: world.identity, step_s=0)
+        first, started_s = world.identity, world.clock.now_s()
+
+        await world.wait_for(lambda: port.identity.key != first.key, step_s=3600)
+
+        assert 15 <= (world.clock.now_s() - started_s) / 86400 < 24
+        await world.wait_for(lambda: world.identity.key != first.key, step_s=0)
+    assert (tmp_path / "api-port.json").stat().st_mode & 0o777 == 0o600
+
+
+async def test_old_certificate_serves_until_the_leader_signs_a_new_one(tmp_path):
+    async with run_port(tmp_path) as (port, world):
+        await world.wait_for_state(ApiPortState.SERVING)
+        world.revision, world.error = "b", Unavailable("no leader")
+
+        port.set_order(replace(ORDER, revision="b"))
+        await world.wait_for_state(ApiPortState.PENDING)
+        assert world.identity.signed.revision == "a"
+        world.error = None
+
+        await world.wait_for_state(ApiPortState.SERVING)
+        assert world.identity.signed.revision == "b"
+
+
+async def test_refusal_is_reported_as_a_problem(tmp_path):
+    async with run_port(tmp_path) as (port, world):
+        world.error = Conflict("it has no name")
+
+        await world.wait_for_state(ApiPortState.FAILED)
+
+        assert [p.message for p in port.list_problems()] == ["the API's TLS port: it has no name"]
+
+
+async def test_node_with_its_own_settings_asks_for_no_certificate(tmp_path):
+    async with run_port(tmp_path, has_own_tls=True) as (port, world):
+        await world.wait_for_state(ApiPortState.OWN_SETTINGS)
+
+        assert (world.requests, world.identity, port.list_problems()) == (0, None, [])
+
+
+async def test_damaged_file_is_replaced_and_deleted_when_the_port_closes(tmp_path):
+    file = tmp_path / "api-port.json"
+    file.write_bytes(b'{"order": \xff')
+
+    async with run_port(tmp_path) as (port, world):
+        await world.wait_for_state(ApiPortState.SERVING)
+        assert b"PRIVATE KEY" in file.read_bytes()
+        port.set_order(None)
+        await world.wait_for(lambda: world.report is None)
+
+        assert (world.identity, file.exists()) == (None, False)
