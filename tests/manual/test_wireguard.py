@@ -179,7 +179,7 @@ def test_enable_waits_for_a_blocked_port_and_changes_no_traffic(
         wait_until(lambda: "allow UDP port 51820" in findings(), "the finding", 60)
         output = shell.run(manager, "skep wireguard enable --timeout 1s", exit_code=4)
         assert f"host0 ({manager.address}) and host1 ({swarm[1].address}) do not reach" in output
-        assert "allow UDP port 51820" in swarm[2].skep("doctor", check=False)
+        assert "allow UDP port 51820" in shell.run(swarm[2], "skep doctor")
         assert get_status(manager)["Phase"] == "preparing"
 
         swarm[1].run("nft", "delete table inet blocked")
