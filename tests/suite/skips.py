@@ -17,7 +17,7 @@ _ALLOWED = (
     r".*make (test-(soak|chaos|clients|keycloak|vm)|helm-(lint|test))\b.*",
     "needs VM_LSM=selinux",
     # The machine lacks something that no package installs.
-    "this kernel has IPsec ESP",
+    "this kernel has (IPsec ESP|WireGuard)",
     ".*the kernel (has no|lacks) .*",
     "binfmt_misc cannot be mounted: .*",
     "needs IPv6",

@@ -5,6 +5,7 @@
         assert capture.take_findings() == []
 
 A finding is a packet that contains `MARKER`, or that is neither WireGuard nor TLS on port 2377.
+The one exception is a ping without data, with which a node tells a dead peer from a blocked port.
 Packets to the user's address are no traffic between hosts, and are left out.
 """
 
@@ -29,7 +30,7 @@ MARKER = "payload-in-the-clear"
 """Put this text into the payloads that must be encrypted."""
 
 _MANAGER_PORT = 2377
-_ICMP_ERRORS = (3, 11)
+_ICMP_ERRORS, _ICMP_ECHOES, _ICMP_HEADER_BYTES = (3, 11), (0, 8), 8
 _TLS_HANDSHAKE, _TLS_ALERT = b"\x16\x03", b"\x15\x03"
 _WIREGUARD_SIZES = {1: range(148, 149), 2: range(92, 93), 3: range(64, 65), 4: range(32, 1 << 16)}
 _PCAP_HEADER_BYTES, _RECORD_HEADER_BYTES, _LINK_HEADER_BYTES = 24, 16, 16
@@ -41,7 +42,8 @@ _FILTER = f"inbound and ((ip and not dst host {USER_ADDRESS}) or (ip6 and not ip
 class PacketJudge:
     """Sorts IP packets. `counts` has the number of packets of each permitted kind."""
 
-    def __init__(self) -> None:
+    def __init__(self, marker: str) -> None:
+        self._marker = marker.encode()
         self.counts = Counter[str]()
         self.findings = Counter[str]()
         self._first_sequences: dict[bytes, int] = {}
@@ -53,9 +55,9 @@ class PacketJudge:
             self.findings["an IPv6 packet"] += 1
             return
         kind = self._classify(packet)
-        if MARKER.encode() in packet:
+        if self._marker in packet:
             kind = f"the marker in {kind}"
-        if kind in ("WireGuard", "TLS"):
+        if kind in ("WireGuard", "TLS", "empty ping"):
             self.counts[kind] += 1
         else:
             source, destination = map(socket.inet_ntoa, (packet[12:16], packet[16:20]))
@@ -80,7 +82,9 @@ class PacketJudge:
         if protocol == socket.IPPROTO_TCP:
             return self._classify_segment(addresses, payload)
         if protocol == socket.IPPROTO_ICMP and payload[0] in _ICMP_ERRORS:
-            return self._classify(payload[8:])  # an error quotes the packet that caused it
+            return self._classify(payload[_ICMP_HEADER_BYTES:])  # the packet that has caused it
+        if protocol == socket.IPPROTO_ICMP and payload[0] in _ICMP_ECHOES:
+            return "empty ping" if len(payload) == _ICMP_HEADER_BYTES else "a ping with data"
         return f"IP protocol {protocol}"
 
     def _classify_segment(self, addresses: bytes, segment: bytes) -> str:
@@ -98,8 +102,8 @@ class PacketJudge:
 class Capture:
     """The packets that tcpdump has seen so far."""
 
-    def __init__(self, enter: tuple[str, ...]) -> None:
-        self.judge = PacketJudge()
+    def __init__(self, enter: tuple[str, ...], marker: str) -> None:
+        self.judge = PacketJudge(marker)
         self._enter = enter
         self._loopback_packet = b""
 
@@ -123,11 +127,11 @@ class Capture:
 
 
 @contextmanager
-def capture_cleartext(internet: Internet) -> Iterator[Capture]:
+def capture_cleartext(internet: Internet, marker: str = MARKER) -> Iterator[Capture]:
     """Capture while the block runs, also across reboots of hosts. A lost packet is an error."""
     _, enter = internet.add_server_address()
     options = ["-i", "any", "-y", "LINUX_SLL", "-B", str(_BUFFER_KIB), "-nU", "-w", "-"]
-    capture = Capture(enter)
+    capture = Capture(enter, marker)
     with subprocess.Popen(
         [*enter, "tcpdump", *options, _FILTER], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as tcpdump:

@@ -182,7 +182,8 @@ class Internet(Lan):
     def _add_host(self, number: int) -> None:
         netns, nat = self.namespace(number), self.sites[number].nat
         run("ip", "netns", "add", netns)
-        _configure(netns, "link set lo up")
+        # There is no name server, so a lookup fails at once.
+        _configure(netns, "link set lo up", "rule add dport 53 unreachable")
         self.load_firewall(number)
         if nat is Nat.NONE:
             self._connect(number, netns, "eth0")

@@ -92,10 +92,12 @@ def test_capture_accepts_only_wireguard_and_tls_without_the_marker(hosts):
         client.sendto(b"hello", (public.address, 51820))
         client.sendto(b"hello", ("251.0.0.1", 4789))
         send_to_manager(b"GET /")
+        office.run("busybox", "ping", "-c1", "-W1", public.address, check=False)
 
         assert {finding.partition(" from ")[0] for finding in capture.take_findings()} == {
             "TCP without TLS",
             "UDP to port 4789",
             "UDP to port 51820",
+            "a ping with data",
             "the marker in WireGuard",
         }
