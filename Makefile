@@ -64,10 +64,10 @@ test-soak: test-environment ## run the tests that take minutes each: Debian 13, 
 	@packaging/client_programs.sh mysql mariadb
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
-test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...
+test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 NETWORK=lan|providers FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...
 	@packaging/system_packages.sh chaos
 	@packaging/client_programs.sh faketime
-	@$(WITH_DOCKER) SKEP_SOAK=1 SKEP_CHAOS_MINUTES=$(or $(MINUTES),20) SKEP_TEST_SEED=$(or $(SEED),1) \
+	@$(WITH_DOCKER) SKEP_SOAK=1 SKEP_CHAOS_MINUTES=$(or $(MINUTES),20) SKEP_TEST_SEED=$(or $(SEED),1) SKEP_CHAOS_NETWORK=$(or $(NETWORK),lan) \
 		SKEP_CHAOS_FAULTS=$(or $(FAULTS),all) SKEP_CHAOS_OPERATIONS=$(or $(OPERATIONS),all) $(BIN)/pytest -q -s tests/chaos
 
 test-keycloak: environment ## log in to a real Keycloak, which it installs with Maven

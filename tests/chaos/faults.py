@@ -10,6 +10,8 @@ from enum import Enum, auto
 from tests.integration.cluster.lan import kill_all, read_cmdline
 from tests.integration.cluster.shaping import LinkShape
 
+FOREVER = float("inf")
+
 
 class Harm(Enum):
     """The requests that a fault may fail."""
@@ -28,6 +30,8 @@ class Fault:
                     fault lasts; "" if it need not say anything while all requests succeed.
     keeps_tasks_s:  for how many seconds of the fault no task may be replaced.
     restarts:       whether it ends a daemon or a manager.
+    harms_for_s:    requests that begin later than this must succeed, even if the fault lasts.
+    needs_manager:  whether it cannot happen to a worker.
     """
 
     cause: Callable
@@ -35,9 +39,10 @@ class Fault:
     finding: str = ""
     keeps_tasks_s: float = 10
     restarts: bool = False
+    harms_for_s: float = FOREVER
+    needs_manager: bool = False
 
 
-_FOREVER = float("inf")
 _ABSENT = "down|unreachable|disconnected|no session"
 
 
@@ -136,7 +141,7 @@ def _flush_firewall(machine, _others, _chance):
     yield
 
 
-def _block(ports):
+def block(ports):
     """Return a fault in which the machine's own firewall drops packets."""
 
     @contextmanager
@@ -169,23 +174,25 @@ def _jump_clock(machine, _others, chance):
 
 FAULTS = {
     "daemon-killed": Fault(_kill_daemon, Harm.NONE, _ABSENT, restarts=True),
-    "all-daemons-killed": Fault(_kill_all_daemons, Harm.NONE, "", _FOREVER, restarts=True),
-    "manager-killed": Fault(_kill_manager, Harm.NONE, "", _FOREVER, restarts=True),
+    "all-daemons-killed": Fault(_kill_all_daemons, Harm.NONE, "", FOREVER, restarts=True),
+    "manager-killed": Fault(
+        _kill_manager, Harm.NONE, "", FOREVER, restarts=True, needs_manager=True
+    ),
     "daemon-stopped": Fault(_stop_daemon, Harm.NONE, _ABSENT),
-    "manager-stopped": Fault(_stop_manager, Harm.NONE, _ABSENT, _FOREVER),
-    "gateway-killed": Fault(_kill_gateway, Harm.AT_THE_NODE, "", _FOREVER),
+    "manager-stopped": Fault(_stop_manager, Harm.NONE, _ABSENT, FOREVER, needs_manager=True),
+    "gateway-killed": Fault(_kill_gateway, Harm.AT_THE_NODE, "", FOREVER),
     "monitor-killed": Fault(_kill_monitor, Harm.AT_THE_NODE, "", 0),
     "power-cut": Fault(_cut_power, Harm.AT_THE_NODE, _ABSENT, 0, restarts=True),
     "partition": Fault(_partition, Harm.AT_THE_NODE, _ABSENT),
     "one-way-partition": Fault(_cut_one_way, Harm.AT_THE_NODE, _ABSENT),
-    "one-link": Fault(_cut_one_link, Harm.BETWEEN_TWO_NODES, "reach", _FOREVER),
-    "firewall-flushed": Fault(_flush_firewall, Harm.AT_THE_NODE, "", _FOREVER),
-    "tunnel-port-blocked": Fault(_block("udp dport 4789"), Harm.AT_THE_NODE, "4789", _FOREVER),
+    "one-link": Fault(_cut_one_link, Harm.BETWEEN_TWO_NODES, "reach", FOREVER),
+    "firewall-flushed": Fault(_flush_firewall, Harm.AT_THE_NODE, "", FOREVER),
+    "tunnel-port-blocked": Fault(block("udp dport 4789"), Harm.AT_THE_NODE, "4789", FOREVER),
     "lossy-tunnel": Fault(
-        _block("udp dport 4789 numgen random mod 2 == 0"), Harm.BETWEEN_TWO_NODES, "4789", _FOREVER
+        block("udp dport 4789 numgen random mod 2 == 0"), Harm.BETWEEN_TWO_NODES, "4789", FOREVER
     ),
-    "manager-port-blocked": Fault(_block("tcp dport 2377"), Harm.NONE),
-    "slow-link": Fault(_shape_link, Harm.NONE, "", _FOREVER),
+    "manager-port-blocked": Fault(block("tcp dport 2377"), Harm.NONE, needs_manager=True),
+    "slow-link": Fault(_shape_link, Harm.NONE, "", FOREVER),
     "disk-full": Fault(_fill_disk, Harm.AT_THE_NODE, "disk", restarts=True),
-    "clock-jump": Fault(_jump_clock, Harm.NONE, "clock", _FOREVER),
+    "clock-jump": Fault(_jump_clock, Harm.NONE, "clock", FOREVER),
 }

@@ -5,7 +5,9 @@ from itertools import cycle
 
 from tests.chaos.data import DataOperator
 from tests.integration.cluster.services import running_tasks
+from tests.integration.cluster.wireguard_hosts import read_wireguard_keys
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 _VERSIONS = ("2", "3", "4", "1")
 # The shop's image serves its version. As `catalog` it has no data, so it can run on every node.
@@ -85,6 +87,13 @@ class Operator:
         self.shop.run(f"{rotate} --detach")
         yield
         self._finish(rotate, f"docker service update -q --force catalog\n{rotate}")
+
+    def rotate_keys(self, _chance):
+        """Rotate WireGuard's keys. A fault may delay that, but never fails it."""
+        old_keys = read_wireguard_keys(self.shop.manager)
+        self.shop.run("skep wireguard rotate --detach")
+        yield
+        wait_until(lambda: not old_keys & read_wireguard_keys(self.shop.manager), "new keys", 120)
 
     def scale(self, chance):
         self.replicas = chance.choice([n for n in (3, 4, 5) if n != self.replicas])

@@ -8,7 +8,7 @@ import time
 from collections import defaultdict
 
 from skep.api.errors import SkepError
-from tests.chaos.faults import FAULTS, Harm
+from tests.chaos.faults import Harm
 from tests.chaos.traffic import Route
 from tests.integration.cluster.services import running_tasks
 from tests.integration.cluster.swarm import leader_of, wait_until_settled
@@ -26,21 +26,22 @@ _ENDED = ("complete", "shutdown", "failed", "rejected", "orphaned")
 class Round:
     """Runs itself, and collects the broken invariants in `violations`."""
 
-    def __init__(self, operator, traffic, chance, operation, fault):
+    def __init__(self, operator, traffic, chance, operation, fault_name, fault):
         self.violations = []
         self._operator, self._traffic, self._chance = operator, traffic, chance
-        self._shop, self._operation, self._fault = operator.shop, operation, FAULTS[fault]
-        machines = self._shop.machines
-        leader = leader_of(machines)
-        self._victim = chance.choice([*machines, leader])
+        self._shop, self._operation, self._fault = operator.shop, operation, fault
+        machines, managers = self._shop.machines, self._shop.managers
+        leader = leader_of(managers)
+        self._victim = chance.choice([*(managers if fault.needs_manager else machines), leader])
         self._others = [machine for machine in machines if machine is not self._victim]
         self._duration_s = chance.choice(_DURATIONS_S)
-        self._shop.manager = chance.choice(self._others)
+        self._shop.manager = chance.choice([m for m in managers if m is not self._victim])
         self._waiting_since_s = {}
         self._answers = {}
         self._began_s = 0.0
         role = " (the leader)" if leader is self._victim else ""
-        self.title = f"{operation}, {fault} at {self._victim.hostname}{role}, {self._duration_s} s"
+        self.title = f"{operation}, {fault_name} at {self._victim.hostname}{role}"
+        self.title += f", {self._duration_s} s"
 
     def run(self):
         if self._operation != "rest":
@@ -126,15 +127,15 @@ class Round:
             errors = sorted({failure.error for failure in failures})[:2]
             line = f"{route} at {hostname}: {len(failures)} failed"
             line += f", from {first_s:.1f} to {last_s:.1f} s: {errors}"
-            if self._may_fail(route, hostname, has_spare=has_spare):
+            if self._may_fail(route, hostname, last_s, has_spare=has_spare):
                 print("   ", line, flush=True)
             else:
                 self.violations.append(line)
 
-    def _may_fail(self, route, hostname, *, has_spare):
+    def _may_fail(self, route, hostname, last_s, *, has_spare):
         if self._operation == "move" and route is Route.ORDER:  # it stops a part of the shop
             return True
-        if self._fault.harm is Harm.NONE:
+        if self._fault.harm is Harm.NONE or last_s > self._fault.harms_for_s:
             return False
         if self._fault.harm is Harm.BETWEEN_TWO_NODES or hostname == self._victim.hostname:
             return True
@@ -169,7 +170,7 @@ class Round:
 
     def _list_absent_nodes(self):
         try:
-            wait_until_settled(self._shop.machines, len(self._shop.machines))
+            wait_until_settled(self._shop.machines, len(self._shop.managers))
         except (AssertionError, SkepError) as error:
             return [str(error)]
         return []

@@ -4,24 +4,31 @@ import os
 import random
 import shutil
 import time
+from contextlib import nullcontext
 from itertools import count
 from pathlib import Path
 
 import pytest
 
-from tests.chaos.faults import FAULTS
 from tests.chaos.machines import FAKETIME, FaultyMachine
-from tests.chaos.operations import OPERATIONS, Operator
+from tests.chaos.networks import NETWORKS
+from tests.chaos.operations import Operator
 from tests.chaos.rounds import Round
 from tests.chaos.traffic import Traffic
 from tests.chaos.usage import compare_quarters, list_growth, sample_usage
+from tests.integration.application.customer import describe_photo
 from tests.integration.application.deployment import prepare_deployment
+from tests.integration.cluster.cleartext import capture_cleartext
 from tests.manual.conftest import needs_hosts
 from tests.support.s3_server import run_s3
 
 MINUTES = float(os.environ.get("SKEP_CHAOS_MINUTES", "0"))
 SEED = int(os.environ.get("SKEP_TEST_SEED", "1"))
-_LOGS = Path(__file__).parents[2] / f"build/chaos/seed-{SEED}"
+NETWORK = NETWORKS[os.environ.get("SKEP_CHAOS_NETWORK", "lan")]
+FAULTS, OPERATIONS = NETWORK.faults, NETWORK.operations
+_LOGS = (
+    Path(__file__).parents[2] / f"build/chaos/{'providers-' if NETWORK.sites else ''}seed-{SEED}"
+)
 
 pytestmark = [needs_hosts, pytest.mark.timeout(0)]
 
@@ -49,10 +56,17 @@ def plan_rounds(faults):
     for turn in count():
         for fault in random.Random(f"{SEED}/{turn}").sample(faults, len(faults)):
             chance = random.Random(f"{SEED}/{turn}/{fault}")
-            yield chance, chance.choice(operations), fault
+            yield chance, chance.choice(operations), fault, FAULTS[fault]
 
 
-def run_rounds(shop, s3, faults):
+def capture_between(machines):
+    """Return a capture that also looks for the orders' text; on the LAN, nothing is encrypted."""
+    if not NETWORK.sites:
+        return nullcontext()
+    return capture_cleartext(machines[0].network, marker=describe_photo(""))
+
+
+def run_rounds(shop, s3, capture, faults):
     """Return the broken invariants, and the usage after each round."""
     operator, violations, samples = Operator(shop, s3), [], []
     operator.set_up()
@@ -63,6 +77,8 @@ def run_rounds(shop, s3, faults):
             print(f"{time.strftime('%T')} round {number}: {this.title}", flush=True)
             try:
                 this.run()
+                if capture is not None:
+                    this.violations += [f"cleartext: {each}" for each in capture.take_findings()]
             finally:
                 for violation in this.violations:
                     print("    WRONG:", violation, flush=True)
@@ -72,6 +88,8 @@ def run_rounds(shop, s3, faults):
                 break
     print(f"{len(samples)} rounds, {traffic.sent} requests, {len(traffic.orders)} orders")
     print(f"{operator.repeats + operator.data.repeats} operations were repeated")
+    if capture is not None:
+        print(f"encrypted packets between the hosts: {dict(capture.judge.counts)}")
     return violations, samples
 
 
@@ -81,9 +99,13 @@ def test_invariants_hold_under_faults():
         pytest.skip("make test-chaos")
     faults = select_faults()
     _LOGS.mkdir(parents=True, exist_ok=True)
-    with prepare_deployment(FaultyMachine) as shop, run_s3(shop.machines[0].network) as s3:
+    with (
+        prepare_deployment(FaultyMachine, NETWORK.sites) as shop,
+        run_s3(shop.machines[0].network) as s3,
+        capture_between(shop.machines) as capture,
+    ):
         try:
-            violations, samples = run_rounds(shop, s3, faults)
+            violations, samples = run_rounds(shop, s3, capture, faults)
         finally:
             for machine in shop.machines:
                 shutil.copy(machine.log, _LOGS / f"{machine.hostname}.log")

@@ -23,6 +23,7 @@ class Deployment:
 
     def __init__(self, laptop, machines, registry):
         self.laptop, self.machines, self.registry = laptop, machines, registry
+        self.managers = [machine for machine in machines if machine.info()["ControlAvailable"]]
         self.manager = machines[0]
         self.customer = Customer(machine.address for machine in machines)
         self.netns = machines[0].network.add_server_address()[1][1].removeprefix("--net=")
@@ -118,11 +119,11 @@ class Deployment:
 
 
 @contextmanager
-def prepare_deployment(machine_class=Machine):
+def prepare_deployment(machine_class=Machine, sites=()):
     """Yield the project, its images in a registry, and a cluster that does not run it yet."""
     with (
         tempfile.TemporaryDirectory(prefix="laptop-") as folder,
-        run_machines(Path(folder), machine_class) as machines,
+        run_machines(Path(folder), machine_class, sites) as machines,
         run_lan_registry(machines) as registry,
     ):
         laptop = Path(folder)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.internet import create_wireguard_swarm, hosts_at_providers
 from tests.integration.cluster.lan import read_cmdline
 from tests.integration.cluster.swarm import create_swarm
 from tests.support.waiting import wait_until
@@ -58,11 +59,18 @@ class Machine(Host):
 
 
 @contextmanager
-def run_machines(laptop, machine_class=Machine):
-    """Yield a swarm of three managers, none of which sees the folder `laptop`."""
-    with hosts_on_a_lan(3, machine_class) as machines:
+def run_machines(laptop, machine_class=Machine, sites=()):
+    """Yield a swarm whose machines do not see the folder `laptop`.
+
+    It has three managers on a LAN, or else a node at each of the `sites`, with WireGuard.
+    """
+    hosts = hosts_at_providers(sites, machine_class) if sites else hosts_on_a_lan(3, machine_class)
+    with hosts as machines:
         for machine in machines:
             others = [str(other.root) for other in machines if other is not machine]
             machine.hidden = (str(laptop), "/srv", *others)
-        create_swarm(machines, managers=3, heartbeat="2s")
+        if sites:
+            create_wireguard_swarm(machines, heartbeat="2s")
+        else:
+            create_swarm(machines, managers=3, heartbeat="2s")
         yield machines
