@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -154,6 +154,10 @@ bench-networks: environment ## measure overlay networks, on hosts in namespaces;
 bench-paths: environment ## measure the probes between nodes: a lost node, and their CPU time; ARGS=--help
 	@packaging/system_packages.sh bench
 	$(BIN)/python -m bench.paths $(ARGS)
+
+bench-wireguard: environment ## measure throughput through Skep's WireGuard beside plain WireGuard; ARGS=--help
+	@packaging/system_packages.sh bench
+	@$(WITH_DOCKER) $(BIN)/python -m bench.wireguard $(ARGS)
 
 bench-upgrade: environment ## upgrade a cluster of the first release under load, and measure it
 	@packaging/system_packages.sh bench

@@ -57,30 +57,33 @@ def measure_speed(cluster: BenchCluster, report: Report) -> None:
     direct = requests(client, f"http://{task_ip}/")
     at_task = requests(outside, f"http://{second.address}:{_PORT}/")
     elsewhere = requests(outside, f"http://{third.address}:{_PORT}/")
-    _compare(report, "virtual address: requests", requests(client, f"http://{vip}/"), direct)
-    _compare(report, "mesh, node with the task: requests", at_task, direct)
-    _compare(report, "mesh, node without a task, over that", elsewhere, at_task, _MIN_MESH_PERCENT)
+    compare(report, "virtual address: requests", requests(client, f"http://{vip}/"), direct)
+    compare(report, "mesh, node with the task: requests", at_task, direct)
+    compare(report, "mesh, node without a task, over that", elsewhere, at_task, _MIN_MESH_PERCENT)
     with bare_forwarding(third, second, cluster.sandbox(task)) as bare:
-        _compare(report, "shortest way by hand, over that", requests(outside, bare), at_task, None)
+        compare(report, "shortest way by hand, over that", requests(outside, bare), at_task, None)
     with bare_tunnel(first, second) as (near, far, far_address):
-        _compare(
+        compare(
             report,
             "throughput beside a bare VXLAN",
-            lambda: _iperf(client, cluster.sandbox(task), task_ip),
-            lambda: _iperf(near, far, far_address),
+            lambda: run_iperf(client, cluster.sandbox(task), task_ip),
+            lambda: run_iperf(near, far, far_address),
         )
     cluster.remove("fast", "asker")
     cluster.manager.docker("network", "rm", "speed")
 
 
-def _compare(
+def compare(
     report: Report,
     name: str,
     subject: Measurement,
     baseline: Measurement,
     min_percent: float | None = _MIN_PERCENT,
-) -> None:
-    """Run both measurements in alternating order; report the median ratio."""
+) -> list[float]:
+    """Run both measurements in alternating order; report the median ratio.
+
+    Returns the least CPU time of each.
+    """
     subject(), baseline()
     ratios: list[float] = []
     rates: list[tuple[float, float]] = []
@@ -102,6 +105,7 @@ def _compare(
     print(f"  medians {medians[0]:,.0f} and {medians[1]:,.0f}; ratios {min(ratios):.2f} to "
           f"{max(ratios):.2f}; by CPU time {100 * min_costs[1] / min_costs[0]:.0f} %; "
           f"load {os.getloadavg()[0]:.1f}")  # fmt: skip
+    return min_costs
 
 
 def _enter_command(namespace: Path) -> list[str]:
@@ -132,14 +136,19 @@ def _children(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
-def _iperf(near: Path, far: Path, address: str) -> tuple[float, float]:
+def run_iperf(
+    near: Path, far: Path, address: str, port: int = 5201, duration_s: int = _SECONDS
+) -> tuple[float, float]:
     """Return Mbit/s, and the CPU utilization per Mbit/s."""
     server = subprocess.Popen(
-        [*_enter_command(far), "iperf3", "-s", "-1"], stdout=subprocess.DEVNULL
+        [*_enter_command(far), "iperf3", "-s", "-1", "-p", str(port)],
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
     )
     try:
         for _ in range(100):
-            args = [*_enter_command(near), "iperf3", "-c", address, "-t", str(_SECONDS), "-J"]
+            args = [*_enter_command(near), "iperf3", "-c", address, "-p", str(port)]
+            args += ["-t", str(duration_s), "-J"]
             result = subprocess.run(args, capture_output=True, text=True, check=False)
             # Retry until the server listens. Some versions exit with 0 if they cannot connect.
             end = json.loads(result.stdout)["end"]
