@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Run tests in a small virtual machine with Debian's kernel: for features that the host's kernel lacks
-# (IPsec ESP, cgroup v2, AppArmor, SELinux). Installs nothing: packages that are missing are
+# (IPsec ESP, WireGuard, cgroup v2, AppArmor, SELinux). Installs nothing: missing packages are
 # downloaded and unpacked below $VM_CACHE. The guest sees the host's root directory, read-only,
 # under an in-memory overlay; it has no external network. Its init is systemd.
 #   vm_tests.sh [ARGS...]       pytest with these arguments; without any, tests/vm and encrypted networks
