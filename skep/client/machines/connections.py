@@ -6,20 +6,21 @@ import argparse
 import os
 import shutil
 import socket
-import subprocess
 import sys
 import tempfile
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, Protocol, Self
+from typing import TYPE_CHECKING, Final, Protocol, Self
 
 from skep.api.errors import Forbidden, InvalidArgument, Unauthenticated, Unsupported
 from skep.client.machines.core.destination import Destination
 from skep.client.machines.core.ssh_protocol import SUDO, SUDO_WITH_PASSWORD, explain_sudo_failure
 from skep.client.machines.machine import Login, Machine
-from skep.client.machines.ssh import SshMachine
+
+if TYPE_CHECKING:
+    from skep.client.machines.ssh import SshMachine
 
 _LOGIN_TIMEOUT_S: Final = 300.0  # ssh may ask about a host key, or for a passphrase
 _LOCAL_TIMEOUT_S: Final = 10.0
@@ -90,6 +91,8 @@ class SshConnections:
             return self._machines[destination]
 
     def _log_in(self, destination: Destination) -> SshMachine:
+        from skep.client.machines.ssh import SshMachine  # noqa: PLC0415 - it imports subprocess
+
         if shutil.which("ssh") is None:
             raise Unsupported("this command needs the program ssh: install OpenSSH's client")
         command = self._build_command(destination)
@@ -183,6 +186,8 @@ def _resolve_host(command: Sequence[str]) -> tuple[str, ...]:
 
 
 def _run_locally(command: Sequence[str]) -> str:
+    import subprocess  # noqa: PLC0415 - slow to import
+
     with suppress(OSError, subprocess.TimeoutExpired):
         process = subprocess.run(
             command, input=b"", capture_output=True, timeout=_LOCAL_TIMEOUT_S, check=False

@@ -5,11 +5,9 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
 import sys
 import tomllib
 from contextlib import suppress
-from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -47,6 +45,8 @@ def find_clone() -> Clone | None:
 
 def _find_install_source() -> Path | None:
     """Return the local folder that this distribution was installed from (PEP 610)."""
+    from importlib.metadata import PackageNotFoundError, distribution  # noqa: PLC0415 - it is large
+
     with suppress(PackageNotFoundError, ValueError, KeyError):
         record = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
         url = urlsplit(record["url"])
@@ -57,6 +57,8 @@ def _find_install_source() -> Path | None:
 
 def build_package(clone: Clone, platform: Platform, folder: Path) -> Package:
     """Build the clone's package into an empty folder. Errors: Unsupported, Internal."""
+    import subprocess  # noqa: PLC0415 - slow to import
+
     if sys.platform != "linux" or not shutil.which("dpkg-deb"):
         raise Unsupported(
             f"only Linux with dpkg-deb can build the package for {platform}: run `make deb` in a "

@@ -6,7 +6,6 @@ import hashlib
 import io
 import re
 import shutil
-import subprocess
 import tarfile
 import zlib
 from collections.abc import Iterator
@@ -94,6 +93,8 @@ def _unpack_fields(archive: bytes) -> str:
 
 
 def _ask_dpkg_for_fields(path: Path) -> str:
+    import subprocess  # noqa: PLC0415 - slow to import
+
     if program := shutil.which("dpkg-deb"):
         with suppress(OSError, subprocess.SubprocessError):
             command = [program, "--field", str(path.absolute())]
