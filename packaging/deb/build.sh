@@ -41,8 +41,8 @@ root=$work/root
 site=$root/usr/lib/skep/lib/python$python/site-packages
 
 describe_revision() { # the commit, and a digest of the changes that the clone has on top of it
-    local commit changes sources=(agent engine manager protos skep packaging constraints.txt)
-    commit=$(git rev-parse HEAD 2>/dev/null) || commit=
+    local commit='' changes sources=(agent engine manager protos skep packaging constraints.txt)
+    if [ -e .git ]; then commit=$(git rev-parse HEAD 2>/dev/null) || commit=; fi
     if [ -n "$commit" ] && [ -z "$(git status --porcelain -- "${sources[@]}")" ]; then
         echo "${commit:0:7}"
         return

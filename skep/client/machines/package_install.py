@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from msgspec import Struct
 
-from skep.api.errors import InvalidArgument
+from skep.api.errors import Conflict, InvalidArgument
 from skep.client.machines.apt import INSTALL_TIMEOUT_S, LOCK_FILE, run_detached
 from skep.client.machines.core.package import PackageInfo, parse_control, parse_file_name
-from skep.client.machines.machine import Machine
+from skep.client.machines.machine import Machine, ScriptFailed
 from skep.client.machines.package_files import Package, read_package
 
 CACHE_DIR: Final = "/var/cache/skep"
 KEPT_PACKAGE: Final = f"{CACHE_DIR}/skep.deb"
+RESERVATION_FILE: Final = f"{CACHE_DIR}/reservation"
 _TIMEOUT_S: Final = 600.0
+_SUPERSEDED: Final = 75
 
-_STAMP: Final = "$(stat -c '%i.%y' /var/lib/dpkg/info/skep.list 2>/dev/null | tr -d ' ')"
 _READ_INSTALLATION: Final = f"""
 [ ! -e {LOCK_FILE} ] || flock {LOCK_FILE} true
-echo "{_STAMP}"
 dpkg-query --status skep 2>/dev/null || true
 """
 _HAS_FILE: Final = 'echo "$2  $1" | sha256sum --check --status'
@@ -31,9 +32,13 @@ echo "$ID$VERSION_ID $(dpkg --print-architecture)"
 dpkg-deb --fsys-tarfile "$1" >/dev/null
 dpkg-deb --field "$1"
 """
+_RESERVE: Final = f"""
+mkdir -p {CACHE_DIR}
+echo "$1" | flock {LOCK_FILE} tee {RESERVATION_FILE}
+"""
 _INSTALL: Final = f"""
 file=$1
-[ "$2" = any ] || [ "$2" = "stamp{_STAMP}" ] || exit 0
+if [ "$2" != any ] && [ "$2" != "$(cat {RESERVATION_FILE})" ]; then exit {_SUPERSEDED}; fi
 shift 2
 install_packages --reinstall "$file" "$@"
 mv "$file" {KEPT_PACKAGE}
@@ -74,22 +79,33 @@ PACKAGED_CONFIG: Final = '{\n  "log-opts": {"max-size": "100m", "max-file": "3"}
 class Installation(Struct, frozen=True):
     """The state of Skep's package on a machine.
 
-    info:     the package, if it is completely installed.
-    stamp:    changes with each installation; "" if dpkg has no files of Skep.
-    is_held:  `apt-mark hold` forbids an upgrade.
+    info:       the package, if it is completely installed.
+    has_files:  the package is at least partly installed.
+    is_held:    `apt-mark hold` forbids an upgrade.
     """
 
     info: PackageInfo | None = None
-    stamp: str = ""
+    has_files: bool = False
     is_held: bool = False
+
+
+class Superseded(Conflict):
+    """Another command has reserved the machine's next installation."""
 
 
 def read_installation(machine: Machine) -> Installation:
     """Return the state of the package, after an installation in progress has ended."""
-    output = machine.run(_READ_INSTALLATION, timeout_s=INSTALL_TIMEOUT_S).stdout
-    stamp, _, status = output.partition("\n")
+    status = machine.run(_READ_INSTALLATION, timeout_s=INSTALL_TIMEOUT_S).stdout
     info = parse_control(status) if " ok installed\n" in status else None
-    return Installation(info, stamp, "\nStatus: hold " in status)
+    has_files = bool(
+        re.search(r"^Status: \S+ \S+ (?!config-files|not-installed)", status, re.MULTILINE)
+    )
+    return Installation(info, has_files, "\nStatus: hold " in status)
+
+
+def reserve_installation(machine: Machine, token: str) -> None:
+    """Wait for an installation in progress, and cancel any that has another token."""
+    machine.run(_RESERVE, token, timeout_s=INSTALL_TIMEOUT_S)
 
 
 def stage_package(machine: Machine, package: Package) -> str:
@@ -129,17 +145,22 @@ def install_package(
     package: Package,
     extras: Sequence[str] = (),
     *,
-    replaces: Installation | None = None,
+    reservation: str = "any",
 ) -> str:
     """Install a package, which starts or restarts the daemon; return apt's output.
 
     The machine keeps a copy for later nodes. The installation goes on if the connection is lost.
-    extras:    further packages of the distribution.
-    replaces:  do nothing if another installation has followed this one.
+    extras:       further packages of the distribution.
+    reservation:  the token of `reserve_installation`.
+    Errors:       Superseded, InvalidArgument, ScriptFailed.
     """
     path = stage_package(machine, package)
-    stamp = "any" if replaces is None else f"stamp{replaces.stamp}"
-    return run_detached(machine, _INSTALL, path, stamp, *extras)
+    try:
+        return run_detached(machine, _INSTALL, path, reservation, *extras)
+    except ScriptFailed as error:
+        if error.result.exit_code == _SUPERSEDED:
+            raise Superseded(f"another command installs Skep on {machine.destination}") from error
+        raise
 
 
 def fetch_package(machine: Machine, folder: Path) -> Package:

@@ -74,18 +74,23 @@ class PackageFinder:
     def __exit__(self, *_: object) -> None:
         shutil.rmtree(self._folder, ignore_errors=True)
 
+    def find_newest_version(self) -> str:
+        """Return the newest version of --package, else that of the clone, else this program's."""
+        if self._sources:
+            versions = (package.info.build.version for package in self._named_packages)
+            return max(versions, key=parse_version)
+        clone = find_clone()
+        return clone.version if clone else installed_version()
+
     def find_newest(self, platform: Platform) -> Package:
         """Return the package for a new cluster or an upgrade. Errors: SkepError.
 
-        That is the newest version of --package, else the clone as it is now, else a node's package
-        of this program's version.
+        A clone comes before the nodes, which may have an older revision of its version.
         """
-        if self._sources:
-            versions = (package.info.build.version for package in self._named_packages)
-            return self.find(platform, Build(max(versions, key=parse_version)))
-        if clone := find_clone():
-            return self._find_once(platform, lambda: self._build(platform, Build(clone.version)))
-        return self.find(platform, Build(installed_version()))
+        wanted = Build(self.find_newest_version())
+        if not self._sources and find_clone():
+            return self._find_once(platform, lambda: self._build(platform, wanted))
+        return self.find(platform, wanted)
 
     def find(self, platform: Platform, wanted: Build) -> Package:
         """Return a package of this version, if possible of this revision. Errors: SkepError."""
