@@ -201,6 +201,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("cluster tls", "skep.client.commands.cluster_tls:COMMAND", "open the API's TLS port, with certificates from the cluster"),
         Entry("cluster tls-ca", "skep.client.commands.cluster_tls:CA", "print the CA of that port"),
         Entry("cluster update", "skep.client.commands.cluster:UPDATE", "set the managers' election time-out and heartbeat interval"),
+        Entry("cluster upgrade", "skep.client.commands.cluster_upgrade:UPGRADE", "upgrade all nodes through ssh, one at a time"),
         Entry("cluster backup", "skep.client.commands.backup:BACKUP", "write the cluster to a file or a repository"),
         Entry("cluster verify", "agent.cli.verify_command:COMMAND", "verify a backup by reading all of it"),
         Entry("cluster restore", "skep.client.commands.backup:RESTORE", "create a cluster from a backup"),

@@ -83,7 +83,7 @@ def _back_up_to_file(args: argparse.Namespace) -> None:
         verifier = import_node_module("agent.cli.verify_command", "--keep")
     if target.is_dir():
         target /= format_backup_name(datetime.now(UTC))
-    key = _write_backup(args, target)
+    key = write_backup(connect(args), target, key_file, args.timeout)
     print_lines([f"Wrote {target}. It has every secret of the cluster, encrypted."])
     if key_file is not None:
         print_lines([f"Its key is in {key_file}: keep it elsewhere."])
@@ -95,18 +95,19 @@ def _back_up_to_file(args: argparse.Namespace) -> None:
             (target.parent / name).unlink()
 
 
-def _write_backup(args: argparse.Namespace, target: Path) -> str:
+def write_backup(
+    api: ApiClient, target: Path, key_file: Path | None, timeout_s: float | None = None
+) -> str:
     """Write a backup and its key, and return the key.
 
     The backup keeps a temporary name until both it and the key have been written.
     """
-    key_file = args.key_file
     if key_file is not None and key_file.resolve() == target.resolve():
         raise InvalidArgument("the backup and its key must be different files")
     existing_key = "" if key_file is None else read_existing_key(key_file)
     temporary_path = target.with_name(f".{target.name}.part")
     try:
-        key = _download(args, temporary_path, existing_key)
+        key = _download(api, temporary_path, existing_key, timeout_s)
         if key_file is not None and not existing_key:
             save_key(key_file, key)
         temporary_path.replace(target)
@@ -122,13 +123,13 @@ def _write_backup(args: argparse.Namespace, target: Path) -> str:
     return key
 
 
-def _download(args: argparse.Namespace, file: Path, existing_key: str) -> str:
+def _download(api: ApiClient, file: Path, existing_key: str, timeout_s: float | None) -> str:
     """Download a backup to a file, and return its key: `existing_key` if given, else a new key."""
-    with connect(args).open(
+    with api.open(
         "GET",
         "/cluster/backup",
         headers={KEY_HEADER: existing_key} if existing_key else {},
-        timeout_s=args.timeout or DEFAULT_TIMEOUT_S,
+        timeout_s=timeout_s or DEFAULT_TIMEOUT_S,
     ) as response:
         key = response.headers.get(KEY_HEADER)
         if not key:

@@ -1,0 +1,129 @@
+"""The cluster's API during an upgrade: through any manager that answers, since each restarts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, TypeVar
+
+from msgspec import Struct
+
+from skep.api.errors import SkepError
+from skep.api.types.nodes import Node
+from skep.api.types.services import Service, UpdateState
+from skep.api.types.stacks import DeployState
+from skep.api.types.tasks import Task
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.machines.upgrade.core.claim import Spec
+from skep.client.machines.upgrade.core.cluster import Cluster, RaftStatus
+from skep.client.waiting import is_transient
+
+T = TypeVar("T")
+
+_MAX_UPDATE_ATTEMPTS = 10
+_STALE_VERSION = "update out of sequence"
+
+
+class _HasState(Struct, frozen=True):
+    State: str = ""
+
+
+class _Stack(Struct, frozen=True):
+    Name: str
+    Revision: _HasState | None = None
+
+
+class Managers:
+    """Calls the first API that answers. Errors: that of the last one."""
+
+    def __init__(self, apis: Sequence[ApiClient]) -> None:
+        self._apis = list(apis)
+
+    def call(self, request: Callable[[ApiClient], T]) -> T:
+        """Return the result of a request that may be repeated."""
+        for _ in self._apis[1:]:
+            try:
+                return request(self._apis[0])
+            except SkepError as error:
+                if not is_transient(error):
+                    raise
+            self._apis.append(self._apis.pop(0))
+        return request(self._apis[0])
+
+    def fetch_cluster(self) -> Cluster:
+        """Return the nodes, the managers and the changes in progress."""
+        return self.call(_fetch_cluster)
+
+    def fetch_spec(self) -> Spec:
+        """Return the swarm's spec as it is sent, so that no field of another release gets lost."""
+        spec: Spec = self.call(lambda api: api.get("/swarm", dict[str, Any]))["Spec"]
+        return spec
+
+    def update_spec(self, change: Callable[[Spec], Spec]) -> None:
+        """Apply a change to the swarm's spec atomically. It may be called several times."""
+        for _ in range(_MAX_UPDATE_ATTEMPTS):
+            try:
+                return self.call(lambda api: _update_spec(api, change))
+            except ErrorResponse as error:
+                if _STALE_VERSION not in error.message:
+                    raise
+        return self.call(lambda api: _update_spec(api, change))
+
+    def fetch_services(self) -> list[Service]:
+        """Return all services."""
+        return self.call(lambda api: api.get("/services", list[Service]))
+
+    def fetch_tasks(self, node_id: str) -> list[Task]:
+        """Return the tasks of a node."""
+        query = {"filters": {"node": [node_id]}}
+        return self.call(lambda api: api.get("/tasks", list[Task], query=query))
+
+    def fetch_unlock_key(self) -> str:
+        """Return the key that unlocks a manager; "" without autolock."""
+        response = self.call(lambda api: api.get("/swarm/unlockkey", dict[str, Any]))
+        return response.get("UnlockKey") or ""
+
+    def add_node_label(self, node_id: str, key: str, value: str) -> None:
+        """Set a label of a node."""
+
+        def update(api: ApiClient) -> None:
+            node = api.get(api_path("nodes", node_id), dict[str, Any])
+            spec = {**node["Spec"], "Labels": {**(node["Spec"].get("Labels") or {}), key: value}}
+            query = {"version": node["Version"]["Index"]}
+            api.call("POST", api_path("nodes", node_id, "update"), query=query, body=spec)
+
+        self.call(update)
+
+
+def _update_spec(api: ApiClient, change: Callable[[Spec], Spec]) -> None:
+    swarm = api.get("/swarm", dict[str, Any])
+    spec = change(swarm["Spec"])
+    api.call("POST", "/swarm/update", query={"version": swarm["Version"]["Index"]}, body=spec)
+
+
+def _fetch_cluster(api: ApiClient) -> Cluster:
+    nodes = api.get("/nodes", list[Node])
+    return Cluster(nodes, api.get("/cluster/status", RaftStatus), [*_list_changes(api)])
+
+
+def _list_changes(api: ApiClient) -> Iterator[str]:
+    """Yield the updates and deploys that are replacing tasks. One that waits at a gate is not."""
+    for service in api.get("/services", list[Service]):
+        state = service.UpdateStatus.State if service.UpdateStatus else ""
+        if state in (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED):
+            rollout = _get_optional(api, api_path("services", service.ID, "rollout"), _HasState)
+            if rollout is None or rollout.State != "paused":
+                yield f"the service {service.Spec.Name} is being updated"
+    for stack in _get_optional(api, "/stacks", list[_Stack]) or ():
+        state = stack.Revision.State if stack.Revision else ""
+        if state in (DeployState.DEPLOYING, DeployState.ROLLING_BACK):
+            yield f"the stack {stack.Name} is being deployed"
+
+
+def _get_optional(api: ApiClient, path: str, response_type: type[T]) -> T | None:
+    """Return a response; None if the object, or this release's route for it, does not exist."""
+    try:
+        return api.get(path, response_type)
+    except ErrorResponse as error:
+        if is_transient(error):
+            raise
+        return None
