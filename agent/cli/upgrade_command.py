@@ -138,7 +138,7 @@ def _run_checks(
 ) -> Iterator[UpgradeFinding]:
     info = _fetch_json(socket, "/info") if is_listening(socket) else {}
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
-    running_version = _fetch_running_version(socket) if info else ""
+    running_version = fetch_running_version(socket) if info else ""
     yield from check_node(
         NodeUpgradeInfo(
             installed=release.version,
@@ -223,7 +223,7 @@ def _fetch_json(socket: Path, path: str) -> dict[str, Any]:
     return connect_socket(socket).get(path, dict[str, Any])
 
 
-def _fetch_running_version(socket: Path) -> str:
+def fetch_running_version(socket: Path) -> str:
     """Return the Skep version of the running daemon.
 
     Releases up to 0.2.0 list no Skep component, and report their version in `Version` instead.

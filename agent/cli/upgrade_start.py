@@ -6,10 +6,11 @@ import argparse
 import os
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import chdir, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from agent.cli import daemon_command
 from agent.cli.daemon_flags import flags_to_config
@@ -27,10 +28,11 @@ _WARNING_PREFIX = "warning: "
 
 @dataclass(frozen=True, slots=True)
 class CommandLine:
-    """The daemon's arguments and working directory."""
+    """The daemon's arguments, working directory and process id."""
 
     arguments: Sequence[str] = ()
     cwd: Path = Path("/")
+    pid: int = 0
 
 
 def read_daemon_command_line(socket: Path, data_root: Path) -> CommandLine | None:
@@ -45,8 +47,16 @@ def read_daemon_command_line(socket: Path, data_root: Path) -> CommandLine | Non
         with suppress(OSError, ValueError):
             argv = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
             arguments = argv[argv.index("daemon") + 1 :]
-            return CommandLine(arguments, Path(f"/proc/{pid}/cwd").readlink())
+            return CommandLine(arguments, Path(f"/proc/{pid}/cwd").readlink(), pid)
     return None
+
+
+def parse_daemon_command_line(command_line: CommandLine) -> tuple[Path | None, Mapping[str, Any]]:
+    """Return the configuration file, and the keys that the flags set. Errors: ArgumentError."""
+    parser = argparse.ArgumentParser(exit_on_error=False)
+    daemon_command.add_arguments(parser)
+    parsed, _ = parser.parse_known_args(command_line.arguments)
+    return parsed.config_file, flags_to_config(parsed)
 
 
 def check_daemon_startup(release_dir: Path, command_line: CommandLine) -> Iterator[UpgradeFinding]:
@@ -76,17 +86,14 @@ def check_daemon_startup(release_dir: Path, command_line: CommandLine) -> Iterat
 
 def check_tcp_clients(command_line: CommandLine, running_version: str) -> Iterator[UpgradeFinding]:
     """Yield the changes that the installed version causes for clients that connect over TCP."""
-    parser = argparse.ArgumentParser(exit_on_error=False)
-    daemon_command.add_arguments(parser)
     # `check_daemon_startup` reports a configuration that cannot be read.
     with (
         suppress(argparse.ArgumentError, SkepError, OSError, ValueError),
         chdir(command_line.cwd),
     ):
-        parsed, _ = parser.parse_known_args(command_line.arguments)
-        flags = flags_to_config(parsed)
-        config = read_config(parsed.config_file, flags)
-        options = {**read_file(parsed.config_file or DEFAULT_FILE), **flags}
+        config_file, flags = parse_daemon_command_line(command_line)
+        config = read_config(config_file, flags)
+        options = {**read_file(config_file or DEFAULT_FILE), **flags}
         tls = config.access.tls
         if tls is not None and not all(
             isinstance(address, UnixAddress) for address in config.addresses

@@ -39,6 +39,11 @@ _MAX_PAUSE_S: Final = 1.0
 _DRAIN_TIMEOUT_S: Final = 1.0
 
 
+def build_server_command() -> list[str]:
+    """Return the command line with which the holder starts the standby server."""
+    return worker_command("standby-server", find_package_path("msgspec", "structlog"))
+
+
 class Standby:
     """Manages the holder process and keeps its state up to date.
 
@@ -129,9 +134,7 @@ class Standby:
         await self._send_snapshot(connection)
         await self._send_namespaces(connection)
         if not self._is_handshake_done:
-            libraries = find_package_path("msgspec", "structlog")
-            command = worker_command("standby-server", libraries)
-            await link.send_message(connection, [messages.COMMAND, *command])
+            await link.send_message(connection, [messages.COMMAND, *build_server_command()])
             await link.send_message(connection, [messages.PONG])
             asyncio.get_running_loop().add_reader(connection, self._on_holder_message, connection)
             self._is_handshake_done = True

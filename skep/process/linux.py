@@ -77,6 +77,7 @@ _IS_X86_64 = os.uname().machine == "x86_64"
 _SYS_PIVOT_ROOT = 155 if _IS_X86_64 else 41
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_OPENAT2 = 428, 429, 437  # the same on every architecture
 _SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN, _SYS_MOUNT_SETATTR = 424, 434, 442
+_SYS_PIDFD_GETFD = 438
 _SYS_X32_GETPID = 0x40000000 + 39
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -162,6 +163,11 @@ def memfd_create(name: str, flags: int = MFD_CLOEXEC) -> int:
 def pidfd_open(pid: int) -> int:
     """Return a close-on-exec pidfd for a process."""
     return _check(_syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
+
+
+def pidfd_getfd(pidfd: int, target_fd: int) -> int:
+    """Return a close-on-exec copy of a descriptor of the process that a pidfd refers to."""
+    return _check(_syscall(_SYS_PIDFD_GETFD, pidfd, target_fd, 0), "pidfd_getfd")
 
 
 def pidfd_send_signal(pidfd: int, number: int) -> None:

@@ -25,6 +25,7 @@ _OPCODE_STATUS = 0x1000
 _RECURSION_DESIRED, _RECURSION_AVAILABLE = 0x0100, 0x0080
 _MAX_NAME_BYTES, _MAX_UDP_BYTES, _EDNS_UDP_BYTES = 255, 512, 1232
 _QNAME_POINTER = b"\xc0\x0c"  # a pointer to byte 12, where the question's name is
+_RECORD_HEADER_BYTES = 12  # the pointer, type, class, TTL and length
 _OPT_RECORD = struct.Struct("!BHHIH")
 
 
@@ -64,6 +65,37 @@ def pack_status_query(message_id: int) -> bytes:
         + b"\0"
         + struct.pack("!HH", A, CLASS_IN)
     )
+
+
+def pack_query(name: str, record_type: int) -> bytes | None:
+    """Return a standard query; None if the name does not fit into one."""
+    packed = name.encode()
+    if len(packed) > _MAX_NAME_BYTES - 2 or not all(
+        0 < len(label) < 64 for label in packed.split(b".")
+    ):
+        return None
+    return (
+        _HEADER.pack(0, 0, 1, 0, 0, 0)
+        + _pack_name(name)
+        + struct.pack("!HH", record_type, CLASS_IN)
+    )
+
+
+def parse_records(packet: bytes, record_type: int) -> list[str]:
+    """Return the addresses or names in a response that `pack_answer` built; [] for another one."""
+    question = _parse_name(packet)
+    if question is None:
+        return []
+    records, offset = [], question[1] + 4
+    while packet.startswith(_QNAME_POINTER + record_type.to_bytes(2), offset):
+        start = offset + _RECORD_HEADER_BYTES
+        offset = start + int.from_bytes(packet[start - 2 : start])
+        data = packet[start:offset]
+        if record_type != PTR and len(data) in (4, 16):
+            records.append(str(ip_address(data)))
+        elif record_type == PTR and (name := _parse_name(bytes(_HEADER.size) + data)):
+            records.append(name[0])
+    return records
 
 
 def parse_query(packet: bytes) -> Query | None:

@@ -20,4 +20,4 @@ def test_running_version_is_skeps_own(
     response = {"Version": components["Engine"], "Components": listed}
     monkeypatch.setattr(upgrade_command, "_fetch_json", lambda _socket, _path: response)
 
-    assert upgrade_command._fetch_running_version(Path("skep.sock")) == running
+    assert upgrade_command.fetch_running_version(Path("skep.sock")) == running

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from engine.core.networks import dns_message
 from engine.core.networks.dns_message import (
     AAAA,
     PTR,
@@ -128,3 +129,25 @@ def test_arbitrary_bytes_never_raise(packet: bytes) -> None:
         kind = query.qtype
         records = {A: ["10.0.0.1"], AAAA: ["fd00::1"], PTR: ["web.net"]}.get(kind, [])
         assert is_answer_to(pack_answer(query, records, limit=512), packet)
+
+
+@pytest.mark.parametrize(
+    ("kind", "records"),
+    [(A, ["10.0.0.1", "10.0.0.2"]), (AAAA, ["fd00::1"]), (PTR, ["web.net"]), (A, [])],
+)
+def test_records_of_an_answer_to_an_own_query_are_read_back(kind, records):
+    query = parse_query(dns_message.pack_query("web.net", kind))
+
+    assert dns_message.parse_records(pack_answer(query, records, limit=512), kind) == records
+
+
+@pytest.mark.parametrize("name", ["", "a..b", "x" * 64, "x." * 127 + "x"])
+def test_name_that_does_not_fit_gives_no_query(name):
+    assert dns_message.pack_query(name, A) is None
+
+
+@given(st.binary(max_size=60), st.sampled_from([A, AAAA, PTR]))
+def test_arbitrary_records_never_raise(record, kind):
+    packet = pack_query("web", kind) + b"\xc0\x0c" + kind.to_bytes(2) + record
+
+    assert isinstance(dns_message.parse_records(packet, kind), list)
