@@ -177,7 +177,7 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         before = container_ids(hosts)
         report = first.skep("upgrade", "--check")
         assert f"{ROLLOUT_STATES.after}. Affected: web." in report.partition("apply with")[0]
-        assert "Wrote before.bak" in shell.run(first, example("swarm.md", "upgrade-backup"))
+        assert "Wrote before.bak" in shell.run(first, example("upgrades.md", "upgrade-backup"))
         leader = leader_of(hosts)
         follower, other = (host for host in hosts if host is not leader)
         netns = Path("/run/netns", follower.network.namespace(follower.number))

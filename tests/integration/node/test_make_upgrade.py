@@ -154,7 +154,7 @@ def test_upgrade_checks_the_configuration_and_refuses_an_unsafe_downgrade(clone:
     code, output = clone.run("make upgrade TO=old")
     assert (code, host.get("/version")["Version"]) == (0, "0.1.0"), output
 
-    code, output = clone.run(example("swarm.md", "upgrade"))
+    code, output = clone.run(example("upgrades.md", "upgrade"))
     assert (code, clone.git("describe", "--tags")) == (0, "new"), output
     assert host.get("/version")["Version"] != "0.1.0"
 
