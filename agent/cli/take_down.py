@@ -15,11 +15,15 @@ from typing import Any
 from agent.cli import take_over
 from agent.startup.config import read_file
 from agent.startup.systemd import STOP_MARKER
+from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.link_names import mac_from_bytes
 from engine.ports.network import BridgeSpec
+from engine.settings import Settings
+from engine.wireguard.device import remove_device
+from engine.wireguard.link import WireGuardLink
 from skep.api.errors import SkepError
 from skep.client.connection.api_client import connect_socket
 
@@ -63,12 +67,14 @@ def _to_bridge_spec(network: dict[str, Any]) -> BridgeSpec:
 
 
 async def _clean_up_networking(bridges: list[BridgeSpec], exec_root: Path, table: str) -> None:
-    """Remove Skep's bridges, its nftables table, and its rules in other tables."""
-    links, firewall = KernelLinks(exec_root / "netns"), Nftables(table)
+    """Remove Skep's bridges, WireGuard, its nftables table, and its rules in other tables."""
+    ruleset = HostRuleset()
+    links, firewall = KernelLinks(exec_root / "netns"), Nftables(table, ruleset=ruleset)
     try:
         for bridge in bridges:
             await firewall.remove_network(NetworkRules(bridge=bridge.name, subnets=()))
             await links.remove_bridge(bridge)
+        await remove_device(WireGuardLink(Settings(exec_root=exec_root)), firewall, ruleset, table)
         await firewall.allow_routing()
         await firewall.remove_table()
     finally:

@@ -45,7 +45,7 @@ class MtuTracker:
     """Lowers the MTU of overlay networks at once, and raises it after a hold time.
 
     get_addresses:  returns the candidate tunnel endpoint addresses, most likely first.
-    wireguard:      its MTU, which also allows for relays, replaces that of the node's interface.
+    wireguard:      its MTU replaces that of the node's interface.
     measured_bytes: the MTU that this node measured and reports to the leader; 0 if at least 1500.
     """
 

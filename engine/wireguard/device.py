@@ -11,11 +11,12 @@ import structlog
 
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.host_ruleset import HostRuleset
+from engine.core.networks.nft_batch import delete_table_script
 from engine.ports.network import Firewall
 from engine.settings import LiveSettings
 from engine.wireguard.core.config import select_peers
 from engine.wireguard.core.firewall import get_table_name, table_script
-from engine.wireguard.core.mtu import DEFAULT_MTU, compute_route_mtu
+from engine.wireguard.core.mtu import compute_route_mtu
 from engine.wireguard.core.peers import PeerTable
 from engine.wireguard.keys import KeyFiles
 from engine.wireguard.link import INTERFACE, LinkLayout, WireGuardLink
@@ -23,6 +24,7 @@ from engine.wireguard.monitor import PeerMonitor
 from engine.wireguard.path_mtu import measure_path_mtus
 from engine.wireguard.sockets import read_link_mtu
 from engine.wireguard.state_files import LearnedPaths, StateFiles
+from engine.wireguard.tools import WgTimedOut
 from skep.api.errors import SkepError
 from skep.api.types.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
 from skep.process.clock import Clock
@@ -55,7 +57,7 @@ class Device:
     """Exists while WireGuard is on. Callers hold the environment's lock."""
 
     def __init__(self, env: DeviceEnv, learned: LearnedPaths) -> None:
-        self.mtu = learned.mtu or DEFAULT_MTU
+        self.mtu = learned.mtu
         self.statuses: tuple[WireGuardPeerStatus, ...] = ()
         self.faults: tuple[str, ...] = ()
         self._env = env
@@ -85,9 +87,13 @@ class Device:
             self._applied = config, public_key
         await self._ensure_firewall(config)  # before the interface can receive a packet
         restored = await self._ensure_link()
-        with translate_errors(f"configure {INTERFACE}"):
-            self._monitor.listen(config.Address)
-            await self._monitor.sync(has_lost_sessions=INTERFACE in restored)
+        try:
+            with translate_errors(f"configure {INTERFACE}"):
+                self._monitor.listen(config.Address)
+                await self._monitor.sync(has_lost_sessions=INTERFACE in restored)
+        except WgTimedOut:
+            await finish_in_thread(self._env.link.kill_userspace)  # the next repair starts another
+            raise
         if not self._tasks:
             monitor = self._monitor.run(self._env.lock, self._env.on_damage)
             loops = monitor, self._follow_mtu(), self._save_paths()
@@ -120,7 +126,10 @@ class Device:
         old, self.statuses = self.statuses, self._table.list_statuses()
         if old == self.statuses:
             return
+        known_ids = {status.NodeID for status in old}
         for status in set(self.statuses).difference(old):
+            if status.NodeID not in known_ids:
+                continue
             log.info(
                 "wireguard.route_changed",
                 node_id=status.NodeID,
@@ -182,3 +191,12 @@ class Device:
             except OSError as error:
                 log.warning("wireguard.paths_not_saved", error=str(error))
             await self._env.clock.sleep(_SAVE_PAUSE_S)
+
+
+async def remove_device(
+    link: WireGuardLink, firewall: Firewall, ruleset: HostRuleset, firewall_table: str
+) -> None:
+    """Remove the interface with its routes and rules, if they exist. Errors: Internal."""
+    await finish_in_thread(link.remove)
+    await firewall.close_interface(link.name)
+    await ruleset.run(delete_table_script(get_table_name(firewall_table)))

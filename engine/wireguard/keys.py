@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
+from engine.wireguard.core.config import is_key
 from engine.wireguard.tools import run_wg
-from skep.api.errors import Conflict
+from skep.api.errors import Conflict, Internal
 from skep.process.atomic_files import fsync_paths, replace_file
 
 
@@ -63,4 +64,9 @@ class KeyFiles:
 
 
 def _derive_public_key(path: Path) -> str:
-    return run_wg("pubkey", stdin=path.read_text()).strip()
+    private_key = path.read_text(errors="replace")
+    if not is_key(private_key.strip()):
+        raise Internal(
+            f"the WireGuard key {path} is damaged: delete it, and the node makes another"
+        )
+    return run_wg("pubkey", stdin=private_key).strip()

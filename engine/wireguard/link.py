@@ -10,7 +10,7 @@ import hashlib
 import socket
 import struct
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import Final, NamedTuple
 
 from engine.adapters.network import netlink
@@ -21,7 +21,7 @@ from engine.adapters.network.sysctl import write_sysctl
 from engine.core.networks.link_names import WIREGUARD_PREFIX
 from engine.settings import Settings
 from engine.wireguard import userspace
-from engine.wireguard.core.addresses import get_slot_address, get_slot_subnet
+from engine.wireguard.core.addresses import RELAY_SLOTS, get_slot_address, get_slot_subnet
 from engine.wireguard.guard import add_guards, remove_guards
 
 _CHANGE, _CREATE, _REPLACE = 0x5, 0x605, 0x505  # NLM_F_REQUEST and NLM_F_ACK, with other flags
@@ -80,7 +80,8 @@ class WireGuardLink:
                 self._create(host)
             link = netlink.parse_link(host.get_link(self.name))
             self.implementation = "kernel" if link.kind == "wireguard" else "wireguard-go"
-            write_sysctl(f"net/ipv6/conf/{self.name}/disable_ipv6", "1")
+            with suppress(OSError):  # it only saves the router solicitations
+                write_sysctl(f"net/ipv6/conf/{self.name}/disable_ipv6", "1")
             if layout.is_relay:  # this works even if the host does not forward otherwise
                 write_sysctl(f"net/ipv4/conf/{self.name}/forwarding", "1")
             if not link.is_up or link.mtu != link_mtu:
@@ -91,6 +92,11 @@ class WireGuardLink:
         if not link.is_up:
             return [INTERFACE]
         return [] if was_complete else [f"the addresses and routes of {INTERFACE}"]
+
+    def kill_userspace(self) -> None:
+        """Kill wireguard-go, if it runs."""
+        with translate_errors("stop wireguard-go"):
+            userspace.stop(self._directory, self.name)
 
     def remove(self) -> None:
         """Remove the interface, and then the guards."""
@@ -129,7 +135,9 @@ def _set_addresses_and_routes(
     sources = {get_slot_subnet(s): get_slot_address(layout.address, s) for s in layout.slots}
     addresses = {f"{source}/32" for source in sources.values()}
     old_addresses = {address for link, address in netlink.list_addresses(host) if link == index}
+    # The list also has a host route for each path MTU that the kernel has learned.
     old_routes = {subnet for link, subnet in netlink.list_routes(host) if link == index}
+    old_routes &= set(map(get_slot_subnet, (0, *RELAY_SLOTS)))
     host.send(
         *(_add_address(index, address) for address in sorted(addresses - old_addresses)),
         *(_set_route(index, *route, mtu) for route in sources.items()),

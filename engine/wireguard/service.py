@@ -10,17 +10,15 @@ import structlog
 
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.host_ruleset import HostRuleset
-from engine.core.networks.nft_batch import delete_table_script
 from engine.ports.network import Firewall, RepairResult
 from engine.settings import LiveSettings
 from engine.wireguard.core.config import check_config
-from engine.wireguard.core.firewall import get_table_name
-from engine.wireguard.device import Device, DeviceEnv
+from engine.wireguard.device import Device, DeviceEnv, remove_device
 from engine.wireguard.keys import KeyFiles, PublicKeys
 from engine.wireguard.link import INTERFACE, WireGuardLink
 from engine.wireguard.state_files import StateFiles
 from engine.wireguard.support import check_programs
-from skep.api.errors import Internal, SkepError, Unsupported
+from skep.api.errors import Internal, InvalidArgument, SkepError, Unsupported
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
 from skep.process.clock import Clock
@@ -106,7 +104,9 @@ class WireGuard:
         """At startup, adopt or recreate the interface if WireGuard is on. It never fails."""
         try:
             self.config = self._saved = await asyncio.to_thread(self._env.state_files.load_config)
-        except (OSError, msgspec.DecodeError) as error:
+            if self.config is not None:
+                check_config(self.config)
+        except (OSError, msgspec.DecodeError, InvalidArgument) as error:
             log.warning("wireguard.config_unreadable", error=str(error))
             # WireGuard was on, so the tunnels must not fall back to cleartext.
             self.config = WireGuardConfig(Address="")
@@ -175,10 +175,8 @@ class WireGuard:
             await self.close()
             # The files go last, so that a daemon that dies now leaves nothing that is unowned.
             if self.config is not None and not env.settings.current.is_rootless:
-                await finish_in_thread(env.link.remove)
-                await env.firewall.close_interface(env.link.name)
-                table = get_table_name(env.settings.current.firewall_table)
-                await env.ruleset.run(delete_table_script(table))
+                table = env.settings.current.firewall_table
+                await remove_device(env.link, env.firewall, env.ruleset, table)
             with translate_errors("remove the WireGuard keys"):
                 await finish_in_thread(env.state_files.remove_directory)
             self.keys, self.config, self._saved, self._error = PublicKeys(), None, None, ""

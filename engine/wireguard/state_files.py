@@ -5,22 +5,26 @@ from __future__ import annotations
 import shutil
 from contextlib import suppress
 from pathlib import Path
+from typing import Annotated, Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import Meta, Struct
 
+from engine.wireguard.core.mtu import DEFAULT_MTU, MIN_MTU
 from skep.api.types.wireguard import WireGuardConfig
 from skep.process.atomic_files import replace_file
 
+_ENDPOINT: Final = r"^(\d+(\.\d+){3}|\[\S+\]):\d+$"
+
 
 class LearnedPaths(Struct, frozen=True, kw_only=True):
-    """The endpoints that worked last, by node id, and the MTU of the routes; 0 if unknown.
+    """The endpoints that worked last, by node id, and the MTU of the routes.
 
     A node behind NAT can be reached only at the endpoint from which it has dialled out.
     """
 
-    endpoints: dict[str, str] = {}
-    mtu: int = 0
+    endpoints: dict[str, Annotated[str, Meta(pattern=_ENDPOINT)]] = {}
+    mtu: Annotated[int, Meta(ge=MIN_MTU, le=DEFAULT_MTU)] = DEFAULT_MTU
 
 
 class StateFiles:

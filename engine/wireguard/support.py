@@ -21,21 +21,20 @@ _REQUEST_AND_ACK: Final = 0x5
 _TUN_DEVICE: Final = Path("/dev/net/tun")
 
 
-def check_programs() -> str:
-    """Return the implementation that the node would use. Errors: Unsupported, with the remedy."""
+def check_programs() -> None:
+    """Raise Unsupported, with the remedy, unless the node can create an interface."""
     find_wg()
-    if _has_kernel_module():
-        return "kernel"
+    if has_kernel_module():
+        return
     find_wireguard_go()
     if not _TUN_DEVICE.exists():
         raise Unsupported(
             f"the kernel lacks WireGuard, and wireguard-go needs {_TUN_DEVICE}: "
             "load the module wireguard or tun"
         )
-    return "wireguard-go"
 
 
-def _has_kernel_module() -> bool:
+def has_kernel_module() -> bool:
     """Ask for WireGuard's netlink family, which makes the kernel load the module if it has one."""
     body = _GET_FAMILY + pack_attribute(_CTRL_ATTR_FAMILY_NAME, pack_string("wireguard"))
     try:

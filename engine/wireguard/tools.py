@@ -19,6 +19,10 @@ class WgFailed(Internal):
         super().__init__(f"wg {command} failed: {reason}")
 
 
+class WgTimedOut(WgFailed):
+    """The interface does not answer."""
+
+
 def find_program(name: str) -> str | None:
     """Return the path of a program, also if the daemon's PATH lacks the system's directories."""
     return shutil.which(name) or shutil.which(name, path=SYSTEM_PATH)
@@ -47,7 +51,7 @@ def run_wg(*arguments: str, stdin: str = "") -> str:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise WgFailed(arguments[0], f"no answer in {_TIMEOUT_S} s") from None
+        raise WgTimedOut(arguments[0], f"no answer in {_TIMEOUT_S} s") from None
     except OSError as error:
         raise WgFailed(arguments[0], str(error)) from error
     if result.returncode:

@@ -48,7 +48,7 @@ def select_peers(config: WireGuardConfig, own_key: str) -> UsablePeers:
     for peer in config.Peers:
         if not _is_node_address(peer.Address) or peer.Address in addresses:
             faults.append(_describe_fault(peer, "its address"))
-        elif not _KEY.fullmatch(peer.PublicKey) or peer.PublicKey in keys:
+        elif not is_key(peer.PublicKey) or peer.PublicKey in keys:
             faults.append(_describe_fault(peer, "its key"))
         else:
             addresses.add(peer.Address)
@@ -56,7 +56,7 @@ def select_peers(config: WireGuardConfig, own_key: str) -> UsablePeers:
             valid.append(peer)
     for peer in valid:
         next_key = "" if peer.NextPublicKey == peer.PublicKey else peer.NextPublicKey
-        if next_key and (not _KEY.fullmatch(next_key) or next_key in keys):
+        if next_key and (not is_key(next_key) or next_key in keys):
             faults.append(_describe_fault(peer, "its next key"))
             next_key = ""
         slot = peer.RelaySlot
@@ -71,6 +71,11 @@ def select_peers(config: WireGuardConfig, own_key: str) -> UsablePeers:
         usable = tuple(filter(None, endpoints))
         peers.append(replace(peer, NextPublicKey=next_key, RelaySlot=slot, Endpoints=usable))
     return UsablePeers(tuple(peers), tuple(faults))
+
+
+def is_key(text: str) -> bool:
+    """Return whether a text is a public or a private key."""
+    return _KEY.fullmatch(text) is not None
 
 
 def _is_node_address(address: str) -> bool:

@@ -30,6 +30,9 @@ _REPLY_TIMEOUT_S: Final = 0.5  # also the grid on which all peers' regular pings
 _SUSPECT_S: Final = 1.0
 _SUSPECT_PING_S: Final = 0.25
 _ATTEMPTS_S: Final = (0.5, 1.0, 2.0)  # in a search's first, second and later rounds
+# Two handshakes that cross each other both fail, so the two ends of a path keep different paces.
+_FAST_PACE, _SLOW_PACE = 0.8, 1.2
+_QUICK_RETRY_S: Final = 0.15  # after a restart: in a rotation, both ends often start together
 _FIRST_SEARCH_PING_S: Final = 0.05
 _UNREACHABLE_AFTER_S: Final = 2.0
 _DIRECT_BEFORE_RELAYS: Final = 2
@@ -60,11 +63,10 @@ class Path:
     """The path to one peer. Times are monotonic seconds.
 
     last_endpoint:  the endpoint that worked last.
-    pace:           stretches the attempts. The two ends must differ in it, since handshakes that
-                    cross each other both fail.
+    is_fast:        this end retries sooner. It must be set at exactly one of the two ends.
     """
 
-    def __init__(self, peer: WireGuardPeer, last_endpoint: str, pace: float) -> None:
+    def __init__(self, peer: WireGuardPeer, last_endpoint: str, *, is_fast: bool) -> None:
         self.peer = peer
         self.last_endpoint = last_endpoint
         self.endpoint = ""
@@ -72,7 +74,7 @@ class Path:
         self.is_reachable = False
         self.deadline_s = 0.0
         self.next_ping_s = math.inf
-        self._pace = pace
+        self._is_fast = is_fast
         self._sequence = 0  # changes with each move, so that older replies prove nothing
         self._has_reply = self._has_pinged_back = False
         self._received_bytes = 0
@@ -202,14 +204,22 @@ class Path:
     def _attempt(self, now_s: float, relays: Mapping[int, int]) -> Move | None:
         self.is_reachable &= now_s < self._unreachable_s
         candidates = [c for c in self._candidates if get_relay_slot(c) in (0, *relays)]
+        is_restart = self._round < 0 and bool(candidates)
         if self._round < 0 or not candidates:
             self._round += 1
             candidates += self._list_candidates(relays)
         self._candidates = candidates[1:]
-        self.deadline_s = now_s + self._pace * _ATTEMPTS_S[min(self._round, len(_ATTEMPTS_S) - 1)]
+        self.deadline_s = self._choose_deadline_s(now_s, is_restart=is_restart)
         self.next_ping_s, self._has_pinged_back = now_s, False
         self._search_ping_s = _FIRST_SEARCH_PING_S if self._round == 0 else math.inf
         return self._move(candidates[0] if candidates else "", is_reset=True)
+
+    def _choose_deadline_s(self, now_s: float, *, is_restart: bool) -> float:
+        if is_restart and self._is_fast:
+            return now_s + _QUICK_RETRY_S
+        pace = _FAST_PACE if self._is_fast else _SLOW_PACE
+        deadline_s = now_s + pace * _ATTEMPTS_S[min(self._round, len(_ATTEMPTS_S) - 1)]
+        return _round_up(deadline_s, _REPLY_TIMEOUT_S) if self._round else deadline_s
 
     def _list_candidates(self, relays: Mapping[int, int]) -> list[str]:
         direct, last = self.peer.Endpoints, self.last_endpoint

@@ -62,7 +62,7 @@ class PeerTable:
             path = old.get(peer.Address)
             if path is None or path.peer.NodeID != peer.NodeID:
                 last_endpoint = self._saved_endpoints.pop(peer.NodeID, "")
-                path = Path(peer, last_endpoint, pace=0.8 if config.Address < peer.Address else 1.2)
+                path = Path(peer, last_endpoint, is_fast=config.Address < peer.Address)
                 self._keys.pop(peer.Address, None)
             path.update(peer)
             self._paths[peer.Address] = path
