@@ -15,6 +15,7 @@ from agent.core.requirements import (
     KERNEL_FEATURES,
     PROGRAMS,
     PYTHON_FEATURES,
+    WIREGUARD_GO,
     HostRequirement,
     find_missing,
     format_install_command,
@@ -38,6 +39,8 @@ def run(parsed: argparse.Namespace) -> int:
     from agent.startup import programs  # noqa: PLC0415
 
     missing_programs = find_missing(PROGRAMS, programs.detect_programs())
+    if _needs_wireguard_go():
+        missing_programs.append(WIREGUARD_GO)
     missing_features = find_missing(KERNEL_FEATURES, _detect_kernel_features())
     conflicts = find_conflicting_distribution()
     for requirement in (*missing_programs, *missing_features):
@@ -98,6 +101,17 @@ def _check_haproxy() -> str:
     except Unsupported as error:
         return error.message
     return ""
+
+
+def _needs_wireguard_go() -> bool:
+    """Return whether wireguard-go is missing, and the kernel lacks WireGuard too."""
+    from engine.wireguard import support, userspace  # noqa: PLC0415 - as in `run`
+
+    try:
+        userspace.find_wireguard_go()
+    except Unsupported:
+        return not support.has_kernel_module()
+    return False
 
 
 def _format_missing(requirement: HostRequirement) -> str:

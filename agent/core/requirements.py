@@ -55,6 +55,9 @@ PROGRAMS = (
     HostRequirement(
         ("git",), "docker build from repositories", _packages("git"), is_required=False
     ),
+    HostRequirement(
+        ("wg",), "WireGuard between nodes", _packages("wireguard-tools"), is_required=False
+    ),
     HostRequirement(("rsync",), "moves of volumes", _packages("rsync"), is_required=False),
     HostRequirement(("restic",), "backups to a repository", _packages("restic"), is_required=False),
     HostRequirement(
@@ -65,6 +68,12 @@ PROGRAMS = (
     ),
 )
 HAPROXY = HostRequirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_required=False)
+WIREGUARD_GO = HostRequirement(
+    ("wireguard-go",),
+    "WireGuard between nodes, since the kernel lacks it",
+    _packages("wireguard-go"),
+    is_required=False,
+)
 KERNEL_FEATURES = (
     HostRequirement(("overlay",), "images and containers (overlayfs)", {}),
     HostRequirement(("veth",), "networks", {}),
