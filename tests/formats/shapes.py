@@ -24,6 +24,7 @@ from engine.containers.record import ContainerRecord
 from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.volumes.record import VolumeRecord
+from engine.wireguard.state_files import LearnedPaths
 from manager.raft.members import MemberTable
 from manager.raft.storage.record_codec import SnapshotRecord, StateRecord
 from manager.state.core.tables import TABLES
@@ -32,6 +33,7 @@ from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedT
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.tasks import TaskStatus
+from skep.api.types.wireguard import WireGuardConfig
 from skep.pki.keyring import KeyFile
 
 FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
@@ -42,6 +44,7 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
     "build history": (HistoryRecord, Vertex, VertexStatus, VertexLog, VertexWarning),
     "migration journal": (MigrationJournal,),
     "tasks.db": (AssignedTask, TaskStatus, ClusterNetwork),
+    "wireguard": (WireGuardConfig, LearnedPaths),
     "node.json": (SavedNodeState,),
     "keys.json": (KeyFile,),
     "unlock.json": (UnlockFile,),

@@ -131,3 +131,19 @@ def test_only_rules_of_the_removed_bridge_are_deleted() -> None:
 def test_table_with_other_content_is_foreign(items: list[dict[str, Any]], expected: bool) -> None:
     """Debian's own configuration calls its table `inet filter`."""
     assert is_foreign_table({"nftables": items}, "filter") == expected
+
+
+def test_input_chain_gets_one_accept_rule_and_loses_it_again() -> None:
+    def input_ruleset(*rules: list[dict[str, Any]]) -> dict[str, Any]:
+        content = ruleset(*rules)
+        content["nftables"][0]["chain"]["hook"] = "input"
+        return content
+
+    assert add_accept_rules_script(input_ruleset(), ["skepwg0"]) == ""
+    assert (
+        add_accept_rules_script(input_ruleset(), ["skepwg0"], hook="input")
+        == 'add rule ip filter FORWARD iifname "skepwg0" counter accept'
+    )
+    opened = input_ruleset(accept_rule("iifname", "skepwg0"))
+    assert add_accept_rules_script(opened, ["skepwg0"], hook="input") == ""
+    assert remove_accept_rules_script(opened, "skepwg0", "input").endswith("handle 7")
