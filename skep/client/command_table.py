@@ -146,6 +146,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
     "Maintain the swarm": (
         Entry("node", "", "list nodes, and take them out of service"),
         Entry("node ls", "skep.client.commands.listings:NODE_LS", "list the nodes"),
+        Entry("node add", "skep.client.commands.machine_setup:ADD", "install Skep on machines over ssh, and join them"),
         Entry("node drain", "skep.client.commands.node:DRAIN", "move all tasks off nodes, and wait for them"),
         Entry("node activate", "skep.client.commands.node:ACTIVATE", "make nodes schedulable again"),
         Entry("node recover", "skep.client.commands.node_recover:RECOVER", "restore the volumes of a lost node on other nodes"),
@@ -196,6 +197,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("compatibility set", "skep.client.commands.cluster:COMPATIBILITY_SET", "set the compatibility level"),
 
         Entry("cluster", "", "show the managers, and back up their state"),
+        Entry("cluster init", "skep.client.commands.machine_setup:INIT", "install Skep on a machine over ssh, and create a cluster"),
         Entry("cluster status", "skep.client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "skep.client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),
         Entry("cluster tls", "skep.client.commands.cluster_tls:COMMAND", "open the API's TLS port, with certificates from the cluster"),

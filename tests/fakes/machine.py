@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from skep.api.errors import Unavailable
 from skep.client.machines.core.destination import parse_destination
-from skep.client.machines.machine import Login, ScriptFailed, ScriptResult
+from skep.client.machines.core.facts import Login
+from skep.client.machines.machine import ScriptFailed, ScriptResult
 
 
 class NoDaemon:

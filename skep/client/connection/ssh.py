@@ -18,6 +18,7 @@ from skep.client.core.endpoint import Endpoint
 _CHUNK_BYTES = 256 * 1024
 _MAX_QUEUED_CHUNKS = 8
 _EXIT_TIMEOUT_S = 5.0
+_MAX_BANNER_BYTES = 1 << 20
 _MAX_STDERR_BYTES = 64 * 1024
 _MAX_MESSAGE_LENGTH = 2000
 _COMMAND_NOT_FOUND = 127
@@ -28,11 +29,13 @@ _LOGIN_FAILURES = ("Permission denied (", "Host key verification failed", "Too m
 class SshTransport:
     """The standard input and output of an `ssh` process.
 
-    A thread reads the output, since Windows has no time-outs on pipes.
+    A thread reads the output, since Windows has no time-outs on pipes. The output begins at
+    `start`; the `banner` before it comes from the profile of the user's shell.
     """
 
-    def __init__(self, endpoint: Endpoint, command: Sequence[str]) -> None:
-        self._endpoint = endpoint
+    def __init__(self, endpoint: Endpoint, command: Sequence[str], start: bytes = b"HTTP/") -> None:
+        self._endpoint, self._start = endpoint, start
+        self.banner, self.has_begun = b"", False
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - closed by close()
         try:
             self._process = subprocess.Popen(
@@ -58,12 +61,13 @@ class SshTransport:
 
     def recv(self, max_bytes: int) -> bytes:
         """See Transport."""
-        if not self._unread and not self._is_at_end and not self._is_closed:
+        while not self._unread and not self._is_at_end and not self._is_closed:
             try:
-                self._unread = self._chunks.get(timeout=self._timeout_s)
+                chunk = self._chunks.get(timeout=self._timeout_s)
             except queue.Empty:
                 raise TimeoutError("timed out") from None
-            if not self._unread:
+            self._unread = chunk if self.has_begun else self._skip_banner(chunk)
+            if not chunk or len(self.banner) > _MAX_BANNER_BYTES:
                 self._is_at_end = True
                 self._check_exit()
         data, self._unread = self._unread[:max_bytes], self._unread[max_bytes:]
@@ -94,6 +98,11 @@ class SshTransport:
                 self._chunks.get_nowait()
         with suppress(queue.Full):  # wake a reader
             self._chunks.put_nowait(b"")
+
+    def _skip_banner(self, chunk: bytes) -> bytes:
+        self.banner, start, rest = (self.banner + chunk).partition(self._start)
+        self.has_begun = bool(start)
+        return start + rest
 
     def _read_output(self) -> None:
         assert self._process.stdout is not None

@@ -145,6 +145,18 @@ class LoginContext:
             if ca is None:
                 (self.tls_dir / "ca.pem").unlink(missing_ok=True)
 
+    def write_address(self, host: str, description: str) -> None:
+        """Create this context without TLS files, as for an ssh address."""
+        content = {
+            "Name": self.name,
+            "Metadata": {"Description": description},
+            "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": False}},
+        }
+        with self._translate_errors():
+            self._meta_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+            files = {self._meta_dir / "meta.json": msgspec.json.encode(content)}
+            _replace_files(files, self._meta_dir)
+
     def make_current(self) -> None:
         """Select the context, as `docker context use` does."""
         self._write_config({**self._read_config(), "currentContext": self.name})

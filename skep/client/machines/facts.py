@@ -27,6 +27,7 @@ echo "docker_group $(getent group docker | cut -d: -f4)"
 [ -d /run/systemd/system ] && echo systemd
 [ -c /dev/net/tun ] && echo tun
 [ -S /run/skep.sock ] && echo daemon
+[ -e /var/lib/skep/swarm/node.json ] && echo swarm_state
 [ -e /var/lib/docker/swarm/docker-state.json ] && pidof -s dockerd >/dev/null && echo docker_swarm
 index=/lib/modules/$(uname -r)
 [ -s "$index/modules.dep" ] && echo module_index

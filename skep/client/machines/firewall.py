@@ -85,26 +85,32 @@ def add_rules(machine: Machine, rules: Sequence[FirewallRule]) -> None:
         lambda old: replace(old, firewall_rules=(*dict.fromkeys((*old.firewall_rules, *rules)),)),
     )
     # The rules take effect last: after an interruption, a closed port leads to another attempt.
-    if any(map(needs_unit, rules)):
-        commands = [format_addition(rule) for rule in record.firewall_rules if needs_unit(rule)]
-        machine.write_file(_SCRIPT_FILE, "".join(f"{line}\n" for line in commands).encode())
-        machine.write_file(UNIT_FILE, _UNIT.encode())
-        machine.run(_ENABLE_UNIT)
+    if any(rule.needs_unit for rule in rules):
+        _write_unit(machine, record.firewall_rules)
     for rule in rules:
         machine.run(format_addition(rule))
 
 
-def remove_rules(machine: Machine) -> tuple[FirewallRule, ...]:
-    """Remove all rules in the machine's record, and return them. It can be repeated."""
-    rules = read_record(machine).firewall_rules
-    if any(map(needs_unit, rules)):
-        machine.run(_REMOVE_UNIT, UNIT_FILE, _SCRIPT_FILE)
-    for rule in rules:
+def remove_rules(
+    machine: Machine, only: Sequence[FirewallRule] | None = None
+) -> tuple[FirewallRule, ...]:
+    """Remove the rules in the machine's record, and return them. It can be repeated."""
+    recorded = read_record(machine).firewall_rules
+    removed = tuple(rule for rule in recorded if only is None or rule in only)
+    kept = tuple(rule for rule in recorded if rule not in removed)
+    if any(rule.needs_unit for rule in removed):
+        _write_unit(machine, kept)
+    for rule in removed:
         machine.run(format_removal(rule))
-    update_record(machine, lambda old: replace(old, firewall_rules=()))
-    return rules
+    update_record(machine, lambda old: replace(old, firewall_rules=kept))
+    return removed
 
 
-def needs_unit(rule: FirewallRule) -> bool:
-    """Return whether a rule's tool would forget it at a reboot."""
-    return rule.tool in ("nftables", "iptables")
+def _write_unit(machine: Machine, rules: Sequence[FirewallRule]) -> None:
+    """Make the unit restore these rules, or remove it if none needs it."""
+    if script := "".join(f"{format_addition(rule)}\n" for rule in rules if rule.needs_unit):
+        machine.write_file(_SCRIPT_FILE, script.encode())
+        machine.write_file(UNIT_FILE, _UNIT.encode())
+        machine.run(_ENABLE_UNIT)
+    else:
+        machine.run(_REMOVE_UNIT, UNIT_FILE, _SCRIPT_FILE)

@@ -8,6 +8,7 @@ from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.labels.table.cluster import SSH_DESTINATION
 from skep.api.types.nodes import Node
 from skep.api.types.swarm import SwarmInfo
+from skep.client.connection.api_client import ApiClient
 from skep.client.machines.connections import Connector
 from skep.client.machines.core.destination import Destination, parse_destination
 from skep.client.machines.machine import Machine
@@ -19,7 +20,12 @@ class _Info(Struct, frozen=True):
 
 def fetch_membership(machine: Machine) -> SwarmInfo:
     """Return the swarm membership of a machine's daemon. Errors: Unavailable without a daemon."""
-    return machine.api.get("/info", _Info).Swarm
+    return fetch_swarm_info(machine.api)
+
+
+def fetch_swarm_info(api: ApiClient) -> SwarmInfo:
+    """Return the swarm membership of any daemon."""
+    return api.get("/info", _Info).Swarm
 
 
 def find_destination(node: Node) -> Destination | None:

@@ -11,6 +11,7 @@ from msgspec import Struct
 from skep.api.errors import SkepError
 from skep.client.connection.api_client import ApiClient
 from skep.client.machines.core.destination import Destination
+from skep.client.machines.core.facts import Login
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -36,19 +37,6 @@ class ScriptFailed(SkepError):
         reason = "\n  ".join(lines) or f"a command exited with {result.exit_code}"
         super().__init__(f"{destination}: {reason}")
         self.result = result
-
-
-class Login(Struct, frozen=True, kw_only=True):
-    """How ssh reached a machine.
-
-    user:          the account that logged in.
-    dialled_ips:   the IPv4 addresses of the host that ssh dialled; none behind a jump host.
-    server_ip:     the machine's own address at which the connection arrived.
-    """
-
-    user: str = "root"
-    dialled_ips: tuple[str, ...] = ()
-    server_ip: str = ""
 
 
 class Machine(Protocol):

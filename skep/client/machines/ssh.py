@@ -15,6 +15,7 @@ from skep.api.errors import SkepError, Unavailable
 from skep.client.connection.api_client import ApiClient
 from skep.client.connection.ssh import SshTransport
 from skep.client.machines.core.destination import Destination
+from skep.client.machines.core.facts import Login
 from skep.client.machines.core.ssh_protocol import (
     BEGIN,
     SHELL,
@@ -23,11 +24,10 @@ from skep.client.machines.core.ssh_protocol import (
     explain_ssh_failure,
     explain_sudo_failure,
 )
-from skep.client.machines.machine import DEFAULT_TIMEOUT_S, Login, ScriptFailed, ScriptResult
+from skep.client.machines.machine import DEFAULT_TIMEOUT_S, ScriptFailed, ScriptResult
 
 _CHUNK_BYTES: Final = 256 * 1024
 _MAX_OUTPUT_BYTES: Final = 64 << 20
-_MAX_BANNER_BYTES: Final = 1 << 20
 _TRANSFER_TIMEOUT_S: Final = 3600.0
 _NO_SUCH_FILE: Final = 44
 
@@ -72,6 +72,7 @@ class SshMachine:
     def __init__(self, destination: Destination, ssh_command: Sequence[str]) -> None:
         self.destination = destination
         self.login = Login()
+        self.has_noisy_profile = False
         self.api = ApiClient(destination.endpoint, open_transport=self._open_relay)
         self._ssh_command = ssh_command
         self._sudo = ""
@@ -93,6 +94,7 @@ class SshMachine:
         """See Machine."""
         with closing(self._start(script, arguments)) as session:
             stdout = session.read_all([stdin], timeout_s)
+            self.has_noisy_profile = bool(session.banner)
             return session.get_result(stdout, check=check)
 
     def read_file(self, path: str) -> bytes | None:
@@ -158,27 +160,13 @@ class _Session(SshTransport):
         uses_sudo: bool,
         is_relay: bool,
     ) -> None:
-        super().__init__(destination.endpoint, command)
+        super().__init__(destination.endpoint, command, BEGIN)
         self._destination, self._uses_sudo, self._is_relay = destination, uses_sudo, is_relay
         self._unsent = password_line + script
-        self._has_begun = False
-        self._first_output = b""
 
     def sendall(self, data: bytes) -> None:
         unsent, self._unsent = self._unsent, b""
         super().sendall(unsent + data)
-
-    def recv(self, max_bytes: int) -> bytes:
-        banner = b""
-        while not self._has_begun:
-            chunk = super().recv(_CHUNK_BYTES)
-            if not chunk or len(banner) > _MAX_BANNER_BYTES:
-                raise self._explain_early_exit(banner)
-            banner += chunk
-            _, marker, self._first_output = banner.partition(BEGIN)
-            self._has_begun = bool(marker)
-        data, self._first_output = self._first_output[:max_bytes], self._first_output[max_bytes:]
-        return data or super().recv(max_bytes)
 
     def exchange(self, stdin: Iterable[bytes], timeout_s: float) -> Iterator[bytes]:
         """Send the script's input, and yield its output."""
@@ -221,19 +209,20 @@ class _Session(SshTransport):
             for chunk in itertools.chain([b""], stdin):
                 self.sendall(chunk)
 
+    def _skip_banner(self, chunk: bytes) -> bytes:
+        return super()._skip_banner(chunk).removeprefix(BEGIN)
+
     def _check_exit(self) -> None:
-        if (
-            self._is_relay
-            and self._has_begun
-            and (result := self.get_result(check=False)).exit_code
-        ):
+        if not self.has_begun:
+            raise self._explain_early_exit()
+        if self._is_relay and (result := self.get_result(check=False)).exit_code:
             raise ConnectionError(result.stderr.strip().rpartition("\n")[2])
 
-    def _explain_early_exit(self, banner: bytes) -> SkepError:
+    def _explain_early_exit(self) -> SkepError:
         exit_code, stderr = self.read_exit()
         if self._uses_sudo and exit_code == 1:
             return explain_sudo_failure(self._destination, stderr)
         # A cloud's forced command prints its advice, such as the user to log in as.
-        is_shell_message = exit_code != SSH_FAILED and banner.strip()
-        message = banner[-2000:].decode(errors="replace") if is_shell_message else stderr
+        is_shell_message = exit_code != SSH_FAILED and self.banner.strip()
+        message = self.banner[-2000:].decode(errors="replace") if is_shell_message else stderr
         return explain_ssh_failure(self._destination, message)

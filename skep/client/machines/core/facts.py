@@ -35,6 +35,21 @@ class Address(Struct, frozen=True):
     has_default_route: bool = False
 
 
+class Login(Struct, frozen=True, kw_only=True):
+    """How ssh reached a machine.
+
+    user:               the account that logged in.
+    dialled_ips:        the IPv4 addresses that ssh dialled; none behind a jump host.
+    server_ip:          the machine's own address at which the connection arrived.
+    has_noisy_profile:  the user's shell prints text before it runs a command.
+    """
+
+    user: str = "root"
+    dialled_ips: tuple[str, ...] = ()
+    server_ip: str = ""
+    has_noisy_profile: bool = False
+
+
 class Facts(Struct, frozen=True, kw_only=True):
     """The state of a machine, which reading does not change.
 
@@ -62,6 +77,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     addresses: tuple[Address, ...] = ()
     ports_in_use: frozenset[Port] = frozenset()
     is_daemon_running: bool = False
+    has_swarm_state: bool = False
     is_in_docker_swarm: bool = False
     docker_group: tuple[str, ...] = ()
 
@@ -108,6 +124,7 @@ def parse_facts(output: str, now_s: float) -> Facts:
             addresses=tuple(_parse_addresses(sections["fib_trie"], sections["routes"])),
             ports_in_use=frozenset(_parse_ports(sections)),
             is_daemon_running="daemon" in values,
+            has_swarm_state="swarm_state" in values,
             is_in_docker_swarm="docker_swarm" in values,
             docker_group=tuple(filter(None, values["docker_group"].split(","))),
         )

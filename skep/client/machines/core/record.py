@@ -23,6 +23,11 @@ class FirewallRule(Struct, frozen=True):
     port: Port
     place: str = ""
 
+    @property
+    def needs_unit(self) -> bool:
+        """Whether its tool would forget it at a reboot."""
+        return self.tool in ("nftables", "iptables")
+
 
 class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Each entry is written before its change is made, so the change may be missing.

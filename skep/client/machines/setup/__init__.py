@@ -1,0 +1,1 @@
+"""`skep cluster init` and `skep node add`: check machines, plan, and make them nodes."""

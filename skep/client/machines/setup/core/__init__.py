@@ -1,0 +1,1 @@
+"""The checks, addresses, roles and plan of a setup, without I/O."""
