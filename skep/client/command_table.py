@@ -144,7 +144,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("grant rm", "skep.client.commands.access:GRANT_RM", "remove a grant"),
     ),
     "Maintain the swarm": (
-        Entry("node", "", "list nodes, and take them out of service"),
+        Entry("node", "", "add and list nodes, and take them out of service"),
         Entry("node ls", "skep.client.commands.listings:NODE_LS", "list the nodes"),
         Entry("node add", "skep.client.commands.machine_setup:ADD", "install Skep on machines over ssh, and join them"),
         Entry("node drain", "skep.client.commands.node:DRAIN", "move all tasks off nodes, and wait for them"),
@@ -196,7 +196,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("compatibility show", "skep.client.commands.cluster:COMPATIBILITY_SHOW", "show the compatibility level, and what a newer one changes"),
         Entry("compatibility set", "skep.client.commands.cluster:COMPATIBILITY_SET", "set the compatibility level"),
 
-        Entry("cluster", "", "show the managers, and back up their state"),
+        Entry("cluster", "", "create a cluster, show its managers, and back up their state"),
         Entry("cluster init", "skep.client.commands.machine_setup:INIT", "install Skep on a machine over ssh, and create a cluster"),
         Entry("cluster status", "skep.client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "skep.client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),

@@ -19,7 +19,7 @@ echo "hostname $(uname -n)"
     echo "system_name ${PRETTY_NAME:-$(uname -s)}"
 )
 echo "architecture $(dpkg --print-architecture)"
-echo "boot_id $(cat /proc/sys/kernel/random/boot_id)"
+echo "boot_id $(cat /proc/sys/kernel/random/boot_id)$(cat /etc/machine-id)"
 data=/var/lib/skep
 [ -d $data ] || data=/var/lib
 echo "free_kib $(df -Pk $data | awk 'NR == 2 { print $4 }')"

@@ -59,7 +59,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     programs:        the path of each of the programs `skep`, `docker` and `apt-get` that exists.
     kernel_modules:  the relevant modules that the kernel has; None if it has no list of them.
     clock_offset_s:  how far the machine's clock is ahead of the client's.
-    boot_id:         with `hostname`, shows that two destinations lead to one machine.
+    boot_id:         identifies the running system, also among containers and cloned disks.
     """
 
     hostname: str

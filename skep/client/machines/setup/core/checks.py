@@ -93,7 +93,7 @@ def _check_installation(cluster: Cluster, host: Host) -> Iterator[str]:
     ports = dict.fromkeys((*cluster.list_ports(NodeRole.MANAGER), PEER_PORT, cluster.vxlan_port))
     busy = ", ".join(str(port) for port in ports if port in facts.ports_in_use)
     if facts.is_in_docker_swarm:
-        yield "it is in a swarm of Docker, which uses the same ports: run `docker swarm leave` there"
+        yield "it is in a swarm of Docker, which has the same ports: run `docker swarm leave` there"
     elif busy:
         yield f"another program uses {busy}: find it with `ss -lntup`, and stop it"
 

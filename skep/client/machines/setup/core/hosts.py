@@ -104,7 +104,7 @@ class Cluster(Struct, frozen=True, kw_only=True):
 
     def find_node(self, host: Host) -> Node | None:
         """Return the node that a machine is, if it belongs to this cluster."""
-        return next((node for node in self.nodes if node.ID == host.swarm.NodeID), None)
+        return next((node for node in self.nodes if host.swarm.NodeID == node.ID), None)
 
     def is_unfinished(self, host: Host) -> bool:
         """Return whether an earlier command began to add a machine, and did not finish."""
