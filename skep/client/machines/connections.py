@@ -1,23 +1,7 @@
 """Log in to machines and become root, with one connection to each and one question for sudo."""
 
 from __future__ import annotations
-from collections.abc import Sequence
-from contextlib import suppress
-from pathlib import Path
-from skep.api.errors import Forbidden
-from skep.api.errors import InvalidArgument
-from skep.api.errors import Unauthenticated
-from skep.api.errors import Unsupported
-from skep.client.machines.core.destination import Destination
-from skep.client.machines.core.facts import Login
-from skep.client.machines.core.ssh_protocol import SUDO
-from skep.client.machines.core.ssh_protocol import SUDO_WITH_PASSWORD
-from skep.client.machines.core.ssh_protocol import explain_sudo_failure
-from skep.client.machines.machine import Machine
-from typing import Final
-from typing import Protocol
-from typing import Self
-from typing import TYPE_CHECKING
+
 import argparse
 import os
 import shutil
@@ -25,6 +9,16 @@ import socket
 import sys
 import tempfile
 import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Protocol, Self
+
+from skep.api.errors import Forbidden, InvalidArgument, Unauthenticated, Unsupported
+from skep.client.machines.core.destination import Destination
+from skep.client.machines.core.facts import Login
+from skep.client.machines.core.ssh_protocol import SUDO, SUDO_WITH_PASSWORD, explain_sudo_failure
+from skep.client.machines.machine import Machine
 
 if TYPE_CHECKING:
     from skep.client.machines.ssh import SshMachine
