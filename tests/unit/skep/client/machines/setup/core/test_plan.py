@@ -66,7 +66,7 @@ def test_machine_behind_nat_dials_out_and_its_companion_stays_a_worker_too():
 
 @pytest.mark.parametrize("working", ["192.168.1.2", _ROUTER])
 def test_address_that_the_others_reach_is_chosen(working):
-    addresses = (Address("10.0.0.2", "eth0", True), Address("192.168.1.2", "eth1"))
+    addresses = (Address("10.0.0.2", "eth0"), Address("192.168.1.2", "eth1"))
     host = make_host(2, {"addresses": addresses}, login=Login(dialled_ips=(_ROUTER,)))
 
     result = plan(make_cluster(), [host], lambda p: p.target == host.name and p.ip != working)
