@@ -58,8 +58,8 @@ def explain_ssh_failure(destination: Destination, stderr: str) -> SkepError:
         )
     if "Permission denied (" in stderr or "Too many authentication" in stderr:
         return Unauthenticated(
-            f"cannot log in to {destination}: {reason} Check the user and your key, until "
-            f"{command} works"
+            f"cannot log in to {destination}: {_quote_last_lines(stderr, 1)} Check the user and "
+            f"your key, until {command} works"
         )
     return Unavailable(f"cannot reach {destination} over ssh: {reason}")
 
@@ -82,5 +82,5 @@ def explain_sudo_failure(destination: Destination, stderr: str) -> SkepError:
     return Forbidden(f"sudo failed on {destination}: {_quote_last_lines(stderr)}")
 
 
-def _quote_last_lines(text: str) -> str:
-    return " ".join(line.strip() for line in text.strip().splitlines()[-_MAX_QUOTED_LINES:])
+def _quote_last_lines(text: str, count: int = _MAX_QUOTED_LINES) -> str:
+    return " ".join(line.strip() for line in text.strip().splitlines()[-count:])

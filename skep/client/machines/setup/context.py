@@ -102,7 +102,7 @@ def check_context(machine: Machine, node_id: str) -> None:
         raise Unavailable(
             f"the cluster runs, but its context does not work: {error.message}. If ssh shares an "
             f"older connection, which lacks the group docker, end it with `ssh -O exit "
-            f"{machine.destination}`. Then repeat this command"
+            f"{machine.destination}`"
         ) from error
     if machine.login.has_noisy_profile:
         print_warning(

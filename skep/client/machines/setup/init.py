@@ -79,22 +79,26 @@ def init_cluster(
         return
     plan, may_open = agreed
 
-    if not host.is_in_swarm:
-        set_joining(machine, NEW_CLUSTER)
-    install_skep(machine, cluster, host, package)
-    if may_open and plan.rules:
-        add_rules(machine, plan.rules[host.name])
-    node_id = _create_swarm(args, machine, host, ip, labels)
     is_new = not host.is_in_swarm or host.record.joining == NEW_CLUSTER
-    if is_new:
-        update_node(machine.api, node_id, host.name)
-    grant_access(machine, host)
-    wait_for_node(machine.api, cluster, machine, node_id, args.timeout)
-    if TLS.read(labels) or args.tls:
-        print_lines(describe_login(open_tls_port(machine.api, machine.login.dialled_ips)))
-    check_context(machine, node_id)
-    write_context(args, context)
-    set_joining(machine, "")
+    try:
+        if is_new:
+            set_joining(machine, NEW_CLUSTER)
+        install_skep(machine, cluster, host, package)
+        if may_open and plan.rules:
+            add_rules(machine, plan.rules[host.name])
+        node_id = _create_swarm(args, machine, host, ip, labels)
+        if is_new:
+            update_node(machine.api, node_id, host.name)
+        grant_access(machine, host)
+        wait_for_node(machine.api, cluster, machine, node_id, args.timeout)
+        if TLS.read(labels) or args.tls:
+            print_lines(describe_login(open_tls_port(machine.api, machine.login.dialled_ips)))
+        check_context(machine, node_id)
+        write_context(args, context)
+        if is_new:
+            set_joining(machine, "")
+    except SkepError as error:
+        raise SkepError(f"{error.message}\nRepeat this command to continue.") from error
     print_lines(_summarize(args, host, context, is_new=is_new))
 
 
@@ -116,6 +120,11 @@ def _check_machine(
 
 def _read_own_cluster(machine: Machine, host: Host) -> Cluster:
     """Return the cluster of a machine that these commands have made a manager."""
+    if host.record.joining == NEW_CLUSTER and not host.swarm.ControlAvailable:
+        raise Conflict(
+            f"{host.name} has not finished creating its cluster ({host.swarm.LocalNodeState}): "
+            "repeat this command in a minute, or see `journalctl -u skep` there"
+        )
     if host.swarm.ControlAvailable:
         cluster = survey_cluster(machine.api)
         node = cluster.find_node(host)
@@ -172,12 +181,7 @@ def _create_swarm(
         Spec=SwarmSpec(Labels=dict(labels)),
         DefaultAddrPool=args.default_addr_pool,
     )
-    try:
-        machine.api.call("POST", "/swarm/init", body=request, timeout_s=_INIT_TIMEOUT_S)
-    except SkepError as error:
-        raise SkepError(
-            f"{host.name}: {error.message}\nSkep is installed. Repeat this command to continue"
-        ) from error
+    machine.api.call("POST", "/swarm/init", body=request, timeout_s=_INIT_TIMEOUT_S)
     return fetch_membership(machine).NodeID
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from skep.api.errors import Conflict, Forbidden, SkepError
+from skep.api.errors import Conflict, Forbidden, SkepError, Unavailable
 from skep.api.types.nodes import Node, Reachability, has_engine
 from skep.api.types.swarm import LocalNodeState, Swarm, SwarmInfo
 from skep.client.connection.api_client import ApiClient
@@ -52,7 +52,10 @@ def survey_host(machine: Machine, advertise: str = "") -> Host:
         read_installation(machine)
     stop_stale_listeners(machine)
     facts = read_facts(machine)
-    swarm = fetch_membership(machine) if facts.is_daemon_running else SwarmInfo()
+    try:
+        swarm = fetch_membership(machine) if facts.is_daemon_running else SwarmInfo()
+    except Unavailable:  # a socket may outlive its daemon
+        facts, swarm = replace(read_facts(machine), is_daemon_running=False), SwarmInfo()
     deadline_s = time.monotonic() + _PENDING_TIMEOUT_S
     while swarm.LocalNodeState == LocalNodeState.PENDING and time.monotonic() < deadline_s:
         time.sleep(_POLL_S)
