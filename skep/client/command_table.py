@@ -149,6 +149,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("node add", "skep.client.commands.machine_setup:ADD", "install Skep on machines over ssh, and join them"),
         Entry("node drain", "skep.client.commands.node:DRAIN", "move all tasks off nodes, and wait for them"),
         Entry("node activate", "skep.client.commands.node:ACTIVATE", "make nodes schedulable again"),
+        Entry("node rm", "skep.client.commands.node_rm:RM", "remove nodes for good, and leave their machines clean"),
         Entry("node recover", "skep.client.commands.node_recover:RECOVER", "restore the volumes of a lost node on other nodes"),
 
         Entry("volume", "", "list, move, back up and restore the volumes of all nodes"),

@@ -84,11 +84,18 @@ def _drain(args: argparse.Namespace) -> int:
         return exit_code
     _warn_about_hazards(api, nodes, request)
     for name, node in nodes.items():
-        status = _start_drain(api, node, request)
+        status = start_drain(api, node, request)
         if args.detach and not args.quiet:
             print_lines([f"{name}: {_SUMMARIES.get(status.State, status.State)}"])
     if args.detach:
         return ExitCode.OK
+    return wait_for_drains(args, api, nodes)
+
+
+def wait_for_drains(
+    args: argparse.Namespace, api: ApiClient, nodes: Mapping[str, Node]
+) -> ExitCode:
+    """Show the progress of the drains of nodes, which are given by name, until all have ended."""
 
     def poll(progress: Progress) -> ExitCode | None:
         statuses = {
@@ -168,7 +175,8 @@ def _warn_about_hazards(api: ApiClient, nodes: Mapping[str, Node], request: Drai
         print_hazards(() if plan is None else plan.Hazards)
 
 
-def _start_drain(api: ApiClient, node: Node, request: DrainRequest) -> DrainStatus:
+def start_drain(api: ApiClient, node: Node, request: DrainRequest) -> DrainStatus:
+    """Start a drain, or give one in progress the request's deadline."""
     try:
         return api.post(api_path("nodes", node.ID, "drain"), DrainStatus, body=request)
     except ErrorResponse as error:

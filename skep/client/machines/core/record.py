@@ -6,6 +6,7 @@ from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
+from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.client.machines.core.facts import Port
 
 FirewallTool: TypeAlias = Literal["ufw", "firewalld", "nftables", "iptables"]
@@ -29,6 +30,24 @@ class FirewallRule(Struct, frozen=True):
         return self.tool in ("nftables", "iptables")
 
 
+class Departure(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What `skep node rm` must remember once neither the cluster nor the daemon can be asked.
+
+    copied_volumes, spare_images:  the names and ids of the data that other nodes have too.
+    has_left:       the machine has left the swarm, and its daemon has then given the fields below.
+    unique:         describes each object that exists nowhere else.
+    spare_volumes:  all volumes that are not among them.
+    """
+
+    node_id: str = ""
+    copied_volumes: tuple[str, ...] = ()
+    spare_images: tuple[str, ...] = ()
+    has_left: bool = False
+    data_root: str = DEFAULT_DATA_ROOT
+    unique: tuple[str, ...] = ("data that its daemon has not listed",)
+    spare_volumes: tuple[str, ...] = ()
+
+
 class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Each entry is written before its change is made, so the change may be missing.
 
@@ -47,6 +66,7 @@ class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
     docker_group: tuple[str, ...] = ()
     files: tuple[str, ...] = ()
     joining: str = ""
+    departure: Departure | None = None
 
 
 EMPTY_RECORD: Final = Record(version=RECORD_VERSION)

@@ -1,0 +1,191 @@
+"""The plan of a removal names each loss and each downtime, and only the right flag accepts it."""
+
+import pytest
+
+from skep.api.types.claims import ClaimState, ClaimStatus
+from skep.api.types.drain_plans import DrainPlan
+from skep.api.types.hazards import Hazard
+from skep.api.types.image_cleanup import ClusterImage
+from skep.api.types.nodes import (
+    DrainStatus,
+    DrainTask,
+    ManagerStatus,
+    Node,
+    NodeDescription,
+    NodeSpec,
+    NodeStatus,
+)
+from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.volumes import Volume
+from skep.client.machines.core.record import Departure, Record
+from skep.client.machines.core.removal import check_emptied, plan_removal
+from skep.client.machines.core.removal_state import (
+    ClusterState,
+    MachineState,
+    RemovalOptions,
+    Target,
+)
+from tests.unit.skep.client.machines.core.test_local_data import create_container, create_data
+
+ADDED = Record(version=1, packages=("skep", "runc"), docker_group=("admin",))
+MOVE = VolumeOperationStatus(
+    ID="", Kind="move", Phase="preparing", Volumes=["rows"], Services=["db"],
+    SourceNode="w1", TargetNode="m1",
+)  # fmt: skip
+CLAIM = ClaimStatus(
+    Name="rows", Service="db", Slot=0, NodeID="w1", Hostname="w1", Volumes=["rows"],
+    State=ClaimState.RUNNING,
+)  # fmt: skip
+
+
+def create_node(name):
+    """The name starts with m for a manager, and ends with ! if the node is down."""
+    is_up, is_manager = not name.endswith("!"), name.startswith("m")
+    status = ManagerStatus(Reachability="reachable" if is_up else "unreachable")
+    return Node(
+        ID=name.rstrip("!"),
+        Spec=NodeSpec(Role="manager" if is_manager else "worker"),
+        Description=NodeDescription(Hostname=name.rstrip("!")),
+        Status=NodeStatus(State="ready" if is_up else "down"),
+        ManagerStatus=status if is_manager else None,
+    )
+
+
+def create_target(name, record=ADDED, *, is_member=True, copied=(), **objects):
+    node = create_node(name)
+    machine = MachineState(
+        destination=f"admin@{node.ID}",
+        record=record,
+        data=create_data(**objects),
+        is_member=is_member,
+    )
+    return Target(
+        name=node.ID, node=node, machine=machine, departure=Departure(copied_volumes=copied)
+    )
+
+
+def plan(targets, others="m1", *, force=False, delete_data=False, **state):
+    nodes = [*(target.node for target in targets), *map(create_node, others.split())]
+    options = RemovalOptions(force=force, delete_data=delete_data)
+    return plan_removal(targets, ClusterState(nodes=nodes, **state), options)
+
+
+def create_drain(service):
+    hazard = Hazard(Kind="downtime", Object=f"service {service}", Message="is down", Remedy="act")
+    return DrainPlan(Hazards=[hazard], Moves=[])
+
+
+def test_stateful_service_moves_and_the_machine_ends_clean():
+    target = create_target("w1", copied=("rows",), volumes=[Volume(Name="rows")])
+
+    result = plan([target], claims=[CLAIM], moves=[MOVE], drain=create_drain("db"))
+
+    assert (result.problems, result.warnings) == ([], [])
+    assert result.steps == {
+        "w1 (admin@w1)": [
+            "move rows to m1, with db",
+            "drain it",
+            "leave the swarm, which deletes the node's keys and its tasks' logs",
+            "remove admin from the group docker",
+            "purge the package skep, with /etc/skep",
+            "purge its dependencies, unless others need them: runc",
+            "delete /var/lib/skep, which then has no data of its own",
+            "remove the node from the cluster",
+        ]
+    }
+
+
+@pytest.mark.parametrize(
+    ("flags", "verb"), [({}, "keep"), ({"force": True}, "keep"), ({"delete_data": True}, "DELETE")]
+)
+def test_unclaimed_volume_is_kept_without_the_flag(flags, verb):
+    result = plan([create_target("w1", volumes=[Volume(Name="notes")])], **flags)
+
+    assert (
+        f"{verb} /var/lib/skep, the only place of the volume notes" in result.steps["w1 (admin@w1)"]
+    )
+
+
+def test_running_container_stops_even_a_forced_removal():
+    (problem,) = plan(
+        [create_target("w1", containers=[create_container("vpn")])], force=True
+    ).problems
+
+    assert "outside the swarm, which would stop with Skep: vpn" in problem
+
+
+def test_installation_by_hand_stays_with_its_containers():
+    target = create_target("w1", Record(version=1), containers=[create_container("vpn")])
+
+    result = plan([target], delete_data=True)
+
+    assert result.problems == []
+    assert (
+        "keep Skep and its data: `skep node add` has not installed it"
+        in result.steps["w1 (admin@w1)"]
+    )
+
+
+@pytest.mark.parametrize(
+    ("target", "state", "text"),
+    [
+        (create_target("w1"), {"drain": create_drain("web")}, "service web: is down; act"),
+        (create_target("w1"), {"move_error": "cannot move rows"}, "cannot move rows"),
+        (create_target("w1"), {"claims": [CLAIM]}, "`skep claim move rows NODE`"),
+        (create_target("w1!"), {"claims": [CLAIM]}, "`skep node recover w1`"),
+        (create_target("w1!"), {}, "w1 is down"),
+        (Target(name="w1", node=create_node("w1"), machine_error="no route"), {}, "no route"),
+    ],
+)
+def test_downtime_or_an_absent_machine_takes_force(target, state, text):
+    refused = plan([target], delete_data=True, **state)
+    forced = plan([target], force=True, **state)
+
+    assert any(text in problem for problem in refused.problems)
+    assert forced.problems == []
+    assert any(text in warning for warning in forced.warnings)
+
+
+def test_node_that_has_left_goes_on_without_force():
+    result = plan([create_target("w1!", is_member=False)])
+
+    assert result.problems == []
+    assert result.steps["w1 (admin@w1)"][0] == "remove admin from the group docker"
+
+
+@pytest.mark.parametrize(
+    ("leaving", "staying", "problem", "warning"),
+    [
+        ("m3", "m1 m2", "", "two managers are left"),
+        ("m2 m3", "m1", "", "one manager is left"),
+        ("m4", "m1 m2 m3!", "", ""),
+        ("w1", "m1 m2 m3!", "", ""),
+        ("m3", "m1 m2!", "no quorum without m2", "two managers"),
+        ("m1 m2", "w1", "no manager would be left", ""),
+        ("m1 w1", "", "no manager would be left", ""),
+        ("m1", "", "add --delete-data", ""),
+    ],
+)
+def test_force_never_risks_the_quorum(leaving, staying, problem, warning):
+    result = plan([*map(create_target, leaving.split())], staying, force=True)
+
+    assert [problem in text for text in result.problems] == [True] * bool(problem)
+    assert [warning in text for text in result.warnings] == [True] * bool(warning)
+
+
+def test_last_node_ends_the_cluster_only_with_the_flag():
+    result = plan([create_target("m1")], "", delete_data=True)
+
+    assert (result.problems, result.ends_cluster) == ([], True)
+
+
+def test_drained_node_stays_while_a_task_a_claim_or_an_image_needs_it():
+    drain = DrainStatus(PendingTasks=[DrainTask(ID="", Name="web.1", Reason="no room")])
+    image = ClusterImage(Name="app:1", Repository="", Digest="d", Nodes=["w1"], Services=["web"])
+
+    assert check_emptied([create_target("w1")], [DrainStatus()], [], []) == []
+    assert check_emptied([create_target("w1")], [drain], [CLAIM], [image])[:3] == [
+        "web.1 finds no other node: no room",
+        "db still has rows on w1",
+        "only they have the image app:1 of web",
+    ]
