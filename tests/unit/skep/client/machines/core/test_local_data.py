@@ -19,8 +19,10 @@ UNNAMED = {"com.docker.volume.anonymous": ""}
 
 def create_container(name, state="running", labels=None, mounts=()):
     return ContainerSummary(
-        Id=name, Names=[f"/{name}"], State=state, Labels=labels or {}, Mounts=list(mounts)
-    )
+        Id=name, Names=[f"/{name}"], State=state, Labels=labels or {}, Mounts=list(mounts),
+        Image="", ImageID="", Command="", Created=0, Ports=[], Status="", HostConfig=None,
+        NetworkSettings=None,
+    )  # fmt: skip
 
 
 def create_data(**objects):

@@ -39,7 +39,7 @@ CLAIM = ClaimStatus(
 
 
 def create_node(name):
-    """The name starts with m for a manager, and ends with ! if the node is down."""
+    """Return a manager if the name starts with m; it is down if the name ends with !."""
     is_up, is_manager = not name.endswith("!"), name.startswith("m")
     status = ManagerStatus(Reachability="reachable" if is_up else "unreachable")
     return Node(
