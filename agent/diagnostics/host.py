@@ -1,4 +1,4 @@
-"""Read the host's state for a report. Functions that are not coroutines block."""
+"""Read the host's state for a report. All functions block."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ from engine.adapters.network import netlink
 from engine.adapters.network.netlink_attributes import parse_attributes
 from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.adapters.network.nft_context import FirewallFailed, NftContext
-from skep.api.errors import Internal
+from engine.wireguard.tools import run_wg
 from skep.api.types.diagnostics import CertificateReport, DiskReport
 from skep.pki.certificates import load_certificate
-from skep.process.commands import run_command
 
 _KERNEL_FILES: Final = (
     *("version", "uptime", "loadavg", "meminfo", "pressure/cpu", "pressure/memory", "pressure/io"),
@@ -31,7 +30,6 @@ _WIREGUARD_FIELDS: Final = (
     *("public-key", "listen-port", "endpoints"),
     *("latest-handshakes", "transfer", "allowed-ips"),
 )
-_WIREGUARD_TIMEOUT_S: Final = 5.0
 # The numbers of linux/rtnetlink.h.
 _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_PREFSRC, _RTA_TABLE = 1, 4, 5, 6, 7, 15
 _MAIN_TABLE, _LOCAL_TABLE = 254, 255
@@ -136,18 +134,15 @@ def list_nftables(firewall_table: str) -> list[str]:
     return lines
 
 
-async def list_wireguard(interface: str) -> list[str]:
-    """Return the public state of an interface; nothing if there is none. Errors: Internal."""
+def list_wireguard(interface: str) -> list[str]:
+    """Return the public state of an interface; nothing if there is none. Errors: SkepError."""
     try:
         socket.if_nametoindex(interface)
     except OSError:
         return []
     lines = []
     for field in _WIREGUARD_FIELDS:
-        shown = await run_command("wg", "show", interface, field, timeout_s=_WIREGUARD_TIMEOUT_S)
-        if shown.returncode:
-            raise Internal(f"wg has failed: {shown.stderr.decode(errors='replace').strip()}")
-        lines += [f"# {field}", *shown.stdout.decode(errors="replace").splitlines()]
+        lines += [f"# {field}", *run_wg("show", interface, field).splitlines()]
     return lines
 
 

@@ -17,6 +17,7 @@ from engine.containers.list import list_containers
 from engine.system.env import SystemEnv
 from engine.system.info import info, without_runtime_status
 from engine.system.version import version
+from engine.wireguard.link import choose_interface_name
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import SkepError
 from skep.api.types.diagnostics import NodeDiagnostics
@@ -30,7 +31,6 @@ T = TypeVar("T")
 
 _PART_TIMEOUT_S: Final = 12.0
 _LISTINGS: Final = ("interfaces", "routes", "nftables", "wireguard")
-_WIREGUARD_INTERFACE: Final = "skep-wg"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +67,7 @@ async def build_report(
             "interfaces": in_thread(host.list_interfaces),
             "routes": in_thread(host.list_routes),
             "nftables": in_thread(host.list_nftables, settings.firewall_table),
-            "wireguard": host.list_wireguard(_WIREGUARD_INTERFACE),
+            "wireguard": in_thread(host.list_wireguard, choose_interface_name(settings)),
         },
         part_bytes,
     )

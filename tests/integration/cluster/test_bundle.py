@@ -107,6 +107,7 @@ def test_bundle_has_all_nodes_and_no_marker(hosts, deployer, tmp_path):
     manager = hosts[0]
     create_marked_objects(deployer, tmp_path)
     plant_markers_in_errors(manager)
+    manager.skep("wireguard", "enable")
 
     shell.run(manager, example("operations.md", "bundle"))
 
@@ -119,6 +120,13 @@ def test_bundle_has_all_nodes_and_no_marker(hosts, deployer, tmp_path):
     assert MARKER in json.dumps(raw_logs)
     secrets = [MARKER, base64.b64encode(MARKER.encode()).decode(), "PRIVATE KEY", "SWMTKN"]
     secrets += [join_token(manager, role).rpartition("-")[2] for role in ("worker", "manager")]
+    private_keys = [
+        host.run("wg", "show", interface, "private-key").strip()
+        for host in hosts
+        for interface in re.findall(r"skepwg\w+", host.run("ip", "-br", "link"))
+    ]
+    assert len(private_keys) == len(hosts)
+    secrets += map(re.escape, private_keys)
     pattern = f".{{0,80}}(?:{'|'.join(secrets)})"
     assert {
         name: found for name, text in files.items() if (found := re.findall(pattern, text))
@@ -131,6 +139,9 @@ def test_bundle_has_all_nodes_and_no_marker(hosts, deployer, tmp_path):
     assert '"Event":"daemon.ready"' in files["nodes/host3/daemon.jsonl"]
     assert '"Event":"raft.' in files["nodes/host1/manager.jsonl"]
     assert hosts[3].address in files["nodes/host3/interfaces.txt"]
+    assert f"{hosts[0].address}:51820" in files["nodes/host3/wireguard.txt"]
+    assert "unreachable 251.0.0.0/12" in files["nodes/host3/routes.txt"]
+    manager.skep("wireguard", "disable", "--yes")  # a later test runs an old release
     assert f"src {hosts[3].address}" in files["nodes/host3/routes.txt"]
     assert f"table inet skep-{hosts[3].name} " in files["nodes/host3/nftables.txt"]
 
