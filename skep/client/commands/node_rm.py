@@ -80,7 +80,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 def _run(args: argparse.Namespace) -> ExitCode:
     api = connect(args)
     with SshConnections(args.sudo_password_file) as connections:
-        finder = TargetFinder(api, None if args.no_ssh else connections)
+        connector = None if args.no_ssh else connections
+        finder = TargetFinder(api, connector)
         targets = finder.find_all(args.nodes)
         leaving_ids = {target.node.ID for target in targets if target.node}
         cluster = survey_cluster(api, finder.nodes, targets) if leaving_ids else ClusterState()
@@ -88,9 +89,9 @@ def _run(args: argparse.Namespace) -> ExitCode:
         plan = plan_removal(_predict_proofs(api, targets, cluster), cluster, options)
         context = None
         if leaving_ids and not plan.ends_cluster and not plan.problems:
-            context = plan_context_move(args, api, cluster.nodes, leaving_ids)
+            context = plan_context_move(args, api, connector, cluster.nodes, leaving_ids)
         if context is not None:
-            print_plan({f"the context {context.name}": [f"point it at {context.endpoint}"]})
+            print_plan(context.describe())
         print_plan(plan.steps)
         print_warnings(plan.warnings)
         if plan.problems:
@@ -98,8 +99,7 @@ def _run(args: argparse.Namespace) -> ExitCode:
         if not confirm_plan(args):
             return ExitCode.OK
         if context is not None:
-            move_context(context)
-            api = ApiClient(context.endpoint)
+            api = move_context(context)
         cluster_api = None if plan.ends_cluster else api
         return _carry_out(args, cluster_api, targets, cluster, finder.machines)
 
