@@ -111,7 +111,9 @@ class TargetFinder:
             swarm, data = fetch_membership(machine), read_local_data(machine)
         except Unavailable as error:
             # Only a removal in progress, or a missing installation, explains a silent daemon.
-            is_assessed = record.departure is not None and record.departure.has_left
+            departure = record.departure or Departure()
+            node_file = f"{departure.data_root}/swarm/node.json"  # it may have joined again
+            is_assessed = departure.has_left and machine.read_file(node_file) is None
             if not is_assessed and not machine.run(_HAS_SKEP, check=False).exit_code:
                 raise Unavailable(
                     f"the daemon on {machine.destination} does not answer ({error.message}): "

@@ -70,7 +70,6 @@ def test_contexts_manager_leaves_with_its_data_and_its_image(fleet):
 
     output = fleet.run(example("machines.md", "rm", {"rm node3\n": "rm node3 --yes\n"}))
 
-    print(output)
     assert "two managers are left" in output
     assert list_nodes(fleet) == ["node1", "node2"]
     host = find_task_host(fleet)
@@ -87,12 +86,11 @@ def test_dead_machine_takes_force_and_is_cleaned_when_it_returns(fleet):
 
     assert "--force" in fleet.run("skep node rm node3 --yes", exit_code=1)
     wait_until(lambda: "Down" in fleet.run("skep node ls"), "node3 to be down", 120)
-    print(fleet.run("skep node rm node3 --yes --force"))
+    fleet.run("skep node rm node3 --yes --force")
     assert list_nodes(fleet) == ["node1", "node2"]
 
     node3.boot()
     output = fleet.run("skep node rm admin@node3 --yes")
-    print(output)
     assert "kept /var/lib/skep, the only place of the volume notes" in output
     changes = describe(node3) ^ fleet.before[2]
     assert "/var/lib/skep/volumes/notes/_data" in changes
@@ -112,7 +110,7 @@ def test_removal_goes_on_after_a_kill_and_a_running_container_stops_it(fleet):
         assert any("cleaning the machine" in line for line in process.stdout)
         wait_until(lambda: not (server.root / "usr/bin/skep").exists(), "the purge", 300)
         os.killpg(process.pid, signal.SIGKILL)
-    print(fleet.run(command))
+    fleet.run(command)
 
     assert len(list_nodes(fleet)) == 1
     assert json.loads(fleet.run("skep service ls --format json"))["Replicas"] == "1/1"
@@ -124,6 +122,6 @@ def test_last_node_ends_the_cluster_only_with_the_flag(fleet):
     server = next(server for server in fleet.servers if server.hostname == name)
 
     assert "--delete-data" in fleet.run(f"skep node rm {name} --yes --force", exit_code=1)
-    print(fleet.run(f"skep node rm {name} --yes --delete-data"))
+    fleet.run(f"skep node rm {name} --yes --delete-data")
 
     assert describe(server) ^ fleet.before[server.number] == set()
