@@ -39,18 +39,18 @@ class PortListener:
     async def serve(self, port: int, identity: ServerIdentity, *, has_dashboard: bool) -> None:
         """Open the port, or change its settings. Open connections last unless the port changes.
 
-        Errors:  CannotListen.
+        Errors:  CannotListen; the previous port then stays open.
         """
-        if port != self._port:
-            await self.close()
         try:
             self._tls.set_certificate(identity.signed.certificate.encode(), identity.key.encode())
         except OSError as error:
             raise CannotListen(f"cannot use the port's certificate: {error}") from error
         if has_dashboard == (self._app is self._api):
             self._app = self._add_dashboard(self._api) if has_dashboard else self._api
-        if self._server is None:
-            self._server = ApiServer(self._handle, listen_on_port(port, self._tls), self._headers)
+        if port != self._port:
+            listeners = listen_on_port(port, self._tls)
+            await self.close()
+            self._server = ApiServer(self._handle, listeners, self._headers)
             self._port = port
             await self._server.start(self._get_authority)
 

@@ -102,12 +102,11 @@ class ApiPort:
 
     async def _reconcile(self, listener: PortListener) -> None:
         inputs = order, identity, _ = self.order, self.identity, self._refusal
-        save_error = await self._save(order, identity)
-        if order is None:
-            await listener.close()
-            report = None
-        else:
-            report = await self._serve(listener, order, identity, save_error)
+        listen_error = await _serve(listener, order, identity)
+        # Do not save a port that is taken: after a restart, it might be taken from its owner.
+        should_keep_file = listen_error and order is not None and order.may_store_key
+        save_error = "" if should_keep_file else await self._save(order, identity)
+        report = order and await self._build_report(order, identity, listen_error, save_error)
         if report != self.report:
             self.report = report
             state, message = (report.state.value, report.message) if report else ("closed", "")
@@ -123,11 +122,11 @@ class ApiPort:
             )
         await wait_first(*waits)
 
-    async def _serve(
+    async def _build_report(
         self,
-        listener: PortListener,
         order: ApiPortOrder,
         identity: ServerIdentity | None,
+        listen_error: str,
         save_error: str,
     ) -> ApiPortReport:
         def build(state: ApiPortState, *messages: str) -> ApiPortReport:
@@ -137,16 +136,8 @@ class ApiPort:
 
         if self._env.has_own_tls:
             return build(ApiPortState.OWN_SETTINGS, _OWN_SETTINGS)
-        if identity is None:
-            await listener.close()
-        else:  # an outdated certificate serves until the new one arrives
-            try:
-                await listener.serve(order.port, identity, has_dashboard=order.has_dashboard)
-            except CannotListen as error:
-                advice = "free the port, or choose another with `skep cluster tls --port`"
-                return build(ApiPortState.FAILED, f"{error.message}: {advice}")
-        if self._refusal:
-            return build(ApiPortState.FAILED, self._refusal)
+        if error := listen_error or self._refusal:
+            return build(ApiPortState.FAILED, error)
         if identity is None or identity.signed.revision != order.revision:
             return build(ApiPortState.PENDING)
         firewall = _describe_firewall(await self._env.find_blocking_chain(order.port), order.port)
@@ -233,6 +224,20 @@ class ApiPort:
                 await self._env.clock.sleep(_BACKOFF.delay_s(failures, self._env.random()))
             else:
                 failures = 0
+
+
+async def _serve(
+    listener: PortListener, order: ApiPortOrder | None, identity: ServerIdentity | None
+) -> str:
+    """Open or close the port; return why that failed. An outdated certificate serves meanwhile."""
+    if order is None or identity is None:
+        await listener.close()
+        return ""
+    try:
+        await listener.serve(order.port, identity, has_dashboard=order.has_dashboard)
+    except CannotListen as error:
+        return f"{error.message}: free the port, or choose another with `skep cluster tls --port`"
+    return ""
 
 
 def _describe_firewall(chain: str, port: int) -> str:

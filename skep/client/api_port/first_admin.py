@@ -13,6 +13,7 @@ from skep.client.connection.api_client import ApiClient
 from skep.client.output.terminal import print_lines, print_warnings
 
 _PATH: Final = "/cluster/access"
+_NEW_POLICY_NOTICE: Final = "The cluster now has an access policy: all but root need a grant."
 _SOCKET_GROUP: Final = f"{UNIX_PREFIX}docker"
 
 
@@ -29,6 +30,7 @@ def create_admin(api: ApiClient, status: ApiPortStatus, name: str) -> TokenRespo
     if not status.HasPolicy:
         policy = AccessPolicy(Grants=[grant, *_list_present_admins(api)])
         change = api.post(_PATH, AccessChange, body=policy)
+        print_lines([_NEW_POLICY_NOTICE])
     else:
         change = api.post(f"{_PATH}/grants/create", AccessChange, body=grant)
     print_lines(change.Changes)

@@ -122,8 +122,11 @@ def _announce(name: str, host: str) -> None:
 
 
 def _advise(status: ApiPortStatus, host: str) -> str:
-    if not status.IsEnabled or _find_node(status, parse_tls_address(host).host):
+    name = parse_tls_address(host).host
+    if not status.IsEnabled or _find_node(status, name):
         return ""
+    if any(n.Hostname == name and n.State is ApiPortState.OWN_SETTINGS for n in status.Nodes):
+        return "\nThat node has its own certificate: give its address, and log in with --tlscacert."
     if not status.HasWorkers:
         return "\nAn administrator opens the workers' ports with `skep cluster tls --workers`."
     return "\n`skep cluster tls --status` lists the workers that you may use."

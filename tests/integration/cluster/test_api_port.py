@@ -106,6 +106,18 @@ def test_taken_port_and_firewall_are_named_and_the_nodes_recover(swarm: Cluster)
     second.run("nft", "delete table inet host")
 
 
+def test_move_to_a_taken_port_keeps_the_old_one_open(swarm: Cluster) -> None:
+    manager = swarm[0]
+
+    with listen_on(manager, 8443):
+        shell.run(manager, "skep cluster tls --port 8443", 1)
+        statuses = [request(swarm, host, "/_ping", "-k") for host in swarm]
+        shell.run(manager, "skep cluster tls --port 2376")
+
+    assert statuses == ["200", "000", "000"]
+    assert "need port 2377" in shell.run(manager, "skep cluster tls --port 2377", 1)
+
+
 def test_worker_has_a_context_but_cannot_pose_as_a_manager_or_get_a_token(swarm: Cluster) -> None:
     worker, names = swarm[2], {"node3": "host2"}
     offer = log_in(swarm)

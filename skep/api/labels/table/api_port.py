@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from msgspec.structs import replace
+
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.value_types import MAX_PORT, integer, match, sequence, switch
 from skep.api.types.api_port import DEFAULT_API_PORT, normalize_server_name
@@ -12,7 +14,15 @@ from skep.api.types.api_port import DEFAULT_API_PORT, normalize_server_name
 TLS_SETTINGS: Final = Topic("TLS port settings", "login.md#open-a-tls-port", "skep.tls.")
 
 _MAX_NAMES: Final = 32
+_ANY_PORT: Final = integer(1, MAX_PORT, f"a port from 1 to {MAX_PORT}")
+_CLUSTER_PORTS: Final = (2377, 2378)
 _SWITCH: Final = switch("on", "off", lambda text: match("on|off", text)[0] == "on")
+
+
+def _parse_port(text: str) -> int:
+    if (port := _ANY_PORT.parse(text)) in _CLUSTER_PORTS:
+        raise ValueError(f"the nodes need port {port} for each other: choose another")
+    return port
 
 
 def _parse_names(text: str) -> tuple[str, ...]:
@@ -35,7 +45,7 @@ TLS: Final = Label(
 )
 TLS_PORT: Final = Label(
     name="skep.tls.port",
-    type=integer(1, MAX_PORT, f"a port from 1 to {MAX_PORT}"),
+    type=replace(_ANY_PORT, parse=_parse_port),
     topic=TLS_SETTINGS,
     since="0.4.0",
     scopes=(LabelScope.SWARM,),

@@ -7,14 +7,17 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
+from agent.api_port.saved import read_saved_port
 from manager.api_port.authorities import create_authorities, sign_server_certificate
 from skep.api.errors import Conflict, Unavailable
+from skep.api.http.listeners import CannotListen
 from skep.api.types.api_port import ApiPortOrder, ApiPortState, SignedCertificate
 from skep.pki.certificates import verify_csr
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.unit.agent.api_port.harness import create_port
 
+TAKEN_PORT = 22
 ORDER = ApiPortOrder(port=2376, revision="a", is_manager=True, may_store_key=True)
 
 
@@ -28,7 +31,9 @@ class Surroundings:
         self.identity = self.report = None
         self.requests = 0
 
-    async def serve(self, _port, identity, *, has_dashboard):
+    async def serve(self, port, identity, *, has_dashboard):
+        if port == TAKEN_PORT:
+            raise CannotListen("it is taken")
         self.identity = identity
 
     async def close(self):
@@ -92,6 +97,16 @@ async def test_old_certificate_serves_until_the_leader_signs_a_new_one(tmp_path)
 
         await world.wait_for_state(ApiPortState.SERVING)
         assert world.identity.signed.revision == "b"
+
+
+async def test_taken_port_is_not_saved_for_the_next_start(tmp_path):
+    async with run_port(tmp_path) as (port, world):
+        await world.wait_for_state(ApiPortState.SERVING)
+
+        port.set_order(replace(ORDER, port=TAKEN_PORT))
+        await world.wait_for_state(ApiPortState.FAILED)
+
+    assert read_saved_port(tmp_path / "api-port.json").order == ORDER
 
 
 async def test_refusal_is_reported_as_a_problem(tmp_path):
