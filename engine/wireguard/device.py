@@ -167,6 +167,8 @@ class Device:
                 await self._set_mtus(link_mtu, compute_route_mtu(link_mtu, mtus.values()))
             except SkepError:
                 self._env.on_damage()
+            except Exception:
+                log.exception("wireguard.mtu_not_measured")
 
     async def _set_mtus(self, link_mtu: int, route_mtu: int) -> None:
         if (link_mtu, route_mtu) == (self._link_mtu, self.mtu):

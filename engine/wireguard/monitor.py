@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from typing import Final, Never
 
 import structlog
@@ -48,7 +47,8 @@ class PeerMonitor:
         self._clock = clock
         self._socket: ProbeSocket | None = None
         self._wake = asyncio.Event()
-        self._now_s = 0.0
+        self._now_s = self._limit_s = 0.0  # the table's time, and how far it may advance
+        self._clock_s = 0.0
 
     def listen(self, address: str) -> None:
         """Ping from this address of the interface. Errors: OSError."""
@@ -75,6 +75,9 @@ class PeerMonitor:
 
     async def sync(self, *, has_lost_sessions: bool = False) -> None:
         """Read the interface, and correct its key, port and peers. Errors: SkepError, OSError."""
+        self._advance_time()
+        self._limit_s = self._now_s
+        self._wake.clear()
         device = parse_dump(await finish_in_thread(run_wg, "show", self._interface, "dump"))
         if has_lost_sessions or (device.public_key, device.port) != (self.public_key, self.port):
             await finish_in_thread(self._reset_device, device)
@@ -82,7 +85,9 @@ class PeerMonitor:
             self.table.restart(self._now_s)
         if self._socket is not None:
             self._socket.read()
-        if changes := self.table.step(device.peers, self._now_s):
+        # A ping that has arrived meanwhile may have moved an endpoint since it was read.
+        is_outdated = self._wake.is_set()
+        if changes := self.table.step(device.peers, self._now_s, is_outdated=is_outdated):
             await finish_in_thread(self._change_peers, changes)
         self.send(self.table.take_pings(self._now_s))
         self._wake.set()
@@ -105,21 +110,24 @@ class PeerMonitor:
                 await self._clock.sleep(_FAILURE_PAUSE_S)
 
     async def _sleep_until(self, due_s: float) -> None:
-        started_s, delay_s = self._clock.now_s(), max(due_s - self._now_s, 0)
+        self._clock_s, self._limit_s = self._clock.now_s(), max(due_s, self._now_s + _MIN_PAUSE_S)
         self._wake.clear()
-        await self._clock.sleep(_MIN_PAUSE_S)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(delay_s - _MIN_PAUSE_S):
+        try:
+            async with asyncio.timeout(self._limit_s - self._now_s):
+                await self._clock.sleep(_MIN_PAUSE_S)
                 await self._wake.wait()
-        elapsed_s = self._clock.now_s() - started_s
-        if self._wake.is_set() and elapsed_s < delay_s:
-            self._now_s += elapsed_s
-        else:
-            self._now_s = max(due_s, self._now_s + _MIN_PAUSE_S)
+        except TimeoutError:
+            self._now_s = self._limit_s
+        self._advance_time()
         if self._socket is not None:
             self._socket.read()
 
+    def _advance_time(self) -> None:
+        before_s, self._clock_s = self._clock_s, self._clock.now_s()
+        self._now_s = min(self._now_s + self._clock_s - before_s, self._limit_s)
+
     def _receive(self, probe: Probe) -> None:
+        self._advance_time()
         if probe.kind is ProbeKind.MTU:
             self.on_mtu_reply(probe)
         elif self.table.receive(probe, self._now_s):

@@ -150,6 +150,8 @@ class Path:
     def observe(self, entry: PeerEntry, now_s: float) -> None:
         """Take the interface's view of the peer, and accept any proof that the path works."""
         self.endpoint = entry.endpoint
+        if self._has_reply and not entry.handshake_s:  # the reply is newer than the entry
+            self._has_reply, self.deadline_s = False, now_s + _FIRST_SEARCH_PING_S
         is_due = now_s >= self.deadline_s
         # Without a reply, other evidence counts at the deadline: some hosts ignore all pings.
         match self.state:

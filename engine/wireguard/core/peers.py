@@ -107,8 +107,13 @@ class PeerTable:
         """Return the pings that tell all peers that this node is about to use its next key."""
         return [Probe(address, ProbeKind.NEXT_KEY, 0) for address in self._paths]
 
-    def step(self, entries: Mapping[str, PeerEntry], now_s: float) -> list[PeerChange]:
-        """Take the interface's peers, by key, and return the changes to make."""
+    def step(
+        self, entries: Mapping[str, PeerEntry], now_s: float, *, is_outdated: bool = False
+    ) -> list[PeerChange]:
+        """Take the interface's peers, by key, and return the changes to make.
+
+        With `is_outdated`, the next step is due at once.
+        """
         for address, path in self._paths.items():
             self._observe(address, path, entries, now_s)
         self._update_relays(entries, now_s)
@@ -121,7 +126,7 @@ class PeerTable:
             move = path.advance(entries.get(key, PeerEntry()), now_s, relays)
             changes += self._list_changes(path, key, spare, move, entries)
             wanted |= {key, spare}
-        self._next_read_s = now_s + self._choose_read_interval_s(now_s)
+        self._next_read_s = now_s if is_outdated else now_s + self._choose_read_interval_s(now_s)
         return [*changes, *(RemovePeer(key) for key in entries if key not in wanted)]
 
     def list_statuses(self) -> tuple[WireGuardPeerStatus, ...]:
