@@ -77,8 +77,11 @@ class Server(SystemdMachine):
         super().boot()
 
     def reboot(self):
-        """Shut down cleanly, and boot without any network state of the kernel."""
         self.power_off()
+        self.power_on()
+
+    def power_on(self):
+        """Boot after `power_off`, without the network state that the kernel had before."""
         self._lan.replace_host(self.number)
         self._lan.plug(self.number)
         self.boot()
@@ -95,13 +98,14 @@ class Fleet:
         self.lan, self.home = lan, home
         self.address, self.enter = lan.add_server_address()
         self.servers = []
+        self.variables = {"DOCKER_CONFIG": str(home / ".docker")}
 
     @property
     def environment(self):
         """The laptop's variables. Its docker and skep have no daemon, and no context at first."""
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("DOCKER_", "SSH_"))}
         path = f"{self.home}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}"
-        return {**inherited, "PATH": path, "DOCKER_CONFIG": str(self.home / ".docker")}
+        return {**inherited, "PATH": path, **self.variables}
 
     def start(self, commands, stdin=subprocess.DEVNULL):
         """Start shell commands on the laptop, in a session of their own, without a terminal."""

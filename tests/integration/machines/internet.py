@@ -1,7 +1,7 @@
-"""Stand-ins for Docker Hub and Let's Encrypt on a fleet's LAN, under their real names.
+"""Stand-ins for Docker Hub, Let's Encrypt and PyPI on a fleet's LAN.
 
-The servers find them through /etc/hosts and trust their certificate, so that Skep needs no setting
-that a user would not make.
+The servers find the first two through /etc/hosts and trust their certificate, so that Skep needs no
+setting that a user would not make.
 """
 
 import shutil
@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.application.images import make_hub_images
 from tests.integration.cluster.pebble import Pebble, pebble_at
+from tests.integration.machines.systems import download_wheels
 from tests.integration.node.registry import RegistryServer, run_registry
 from tests.support.waiting import wait_until
 
@@ -53,7 +54,9 @@ class Internet:
 
 @contextmanager
 def serve_internet(fleet):
-    """Serve the images of examples/shop, and an ACME CA, to the fleet's servers."""
+    """Serve the images of examples/shop and an ACME CA to the servers, and wheels to the laptop."""
+    wheels = {str(download_wheels(server.system)) for server in fleet.servers}
+    fleet.variables |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": " ".join(wheels)}
     folder = fleet.home.parent / "internet"
     folder.mkdir()
     authority = make_certificate("Test internet", is_authority=True)

@@ -2,9 +2,11 @@
 
 import fcntl
 import hashlib
+import platform
 import re
 import shutil
 import subprocess
+import sys
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -21,6 +23,7 @@ from tests.suite.namespaces import machine_network
 _SERVER_PACKAGES = ("systemd-sysv", "dbus", "openssh-server", "sudo")
 _WIREGUARD_PACKAGES = ("wireguard-tools", "wireguard-go")
 _FIREWALL_PACKAGES = ("ufw", "nftables", "iptables", "iproute2")
+_PYTHON_VERSIONS = {"debian12": "3.11", "debian13": "3.13"}
 _INSTALL = ("apt-get", "install", "-y", "-q", "--no-install-recommends")
 
 
@@ -60,6 +63,21 @@ def build_mirror(system):
             index = "\n".join(map(_describe_package, sorted(mirror.glob("*.deb"))))
             (mirror / "Packages").write_text(index)
     return mirror
+
+
+def download_wheels(system):
+    """Return a folder with the wheels that a build of the system's package takes from PyPI."""
+    pins = run(sys.executable, str(REPOSITORY / "packaging/deb/collect.py"), "skep-engine").split()
+    folder = _get_cache_path(system, pins).with_suffix(".wheels")
+    with _lock(folder.name), machine_network():
+        if not folder.exists():
+            tags = [f"--platform=manylinux_2_{n}_{platform.machine()}" for n in (17, 28)]
+            tags.append(f"--platform=manylinux2014_{platform.machine()}")
+            flags = ["--no-deps", "--only-binary=:all:", f"--dest={folder}.part", *tags]
+            python = f"--python-version={_PYTHON_VERSIONS[system]}"
+            run(sys.executable, "-m", "pip", "download", python, *flags, *pins)
+            Path(f"{folder}.part").rename(folder)
+    return folder
 
 
 def _list_dependencies():
