@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 from sqlalchemy.exc import SQLAlchemyError
 
+from agent.cli.take_over import is_listening
 from agent.cli.upgrade_command import fetch_running_version
 from agent.cli.upgrade_start import parse_daemon_command_line, read_daemon_command_line
 from agent.startup.config import read_config
@@ -28,6 +29,8 @@ _RELEASES_WITHOUT_STANDBY = ("0.1.0", "0.2.0", "0.3.0")
 
 def main() -> int:
     """Start a standby for the running daemon, if it has none; return 1 if that fails."""
+    if not is_listening(_SOCKET):
+        return 0
     try:
         if fetch_running_version(_SOCKET) in _RELEASES_WITHOUT_STANDBY and _start_standby():
             sys.stdout.write("A standby resolves the containers' names during the restart.\n")
