@@ -106,7 +106,9 @@ class ApiPort:
         # Do not save a port that is taken: after a restart, it might be taken from its owner.
         should_keep_file = listen_error and order is not None and order.may_store_key
         save_error = "" if should_keep_file else await self._save(order, identity)
-        report = order and await self._build_report(order, identity, listen_error, save_error)
+        report = None
+        if order is not None:
+            report = await self._build_report(order, identity, listen_error, save_error)
         if report != self.report:
             self.report = report
             state, message = (report.state.value, report.message) if report else ("closed", "")
