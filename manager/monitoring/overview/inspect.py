@@ -86,6 +86,9 @@ async def _observe(
         leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
         partition_message=partition_message,
         voters=[Voter(name, m.IsReachable, m.Address) for name, m in members if m.IsVoter],
+        unreachable_learners={
+            name: m.Address for name, m in members if not m.IsVoter and not m.IsReachable
+        },
         overload_lags_s={name: m.LagSeconds for name, m in members if m.IsOverloaded},
         manager_links=[
             ManagerLink(name, m.RoundTripSeconds, m.IsLinkSaturated, m.DeposedSecondsAgo)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -69,6 +69,19 @@ def check_quorum(
         yield _CLUSTER.report(Level.ERROR, "quorum-at-risk", message, command)
     elif unreachable:
         yield _CLUSTER.report(Level.WARNING, "manager-unreachable", summary, command)
+
+
+def check_learners(unreachable: Mapping[str, str]) -> Iterator[Finding]:
+    """Report the new managers that get no vote, given their addresses by name."""
+    for name, address in unreachable.items():
+        message = (
+            f"it has no vote as a manager, since the leader does not reach it at {address}: open "
+            "or forward that port, or demote the node"
+        )
+        command = f"docker node demote {shlex.quote(name)}"
+        yield FindingSubject("node", name).report(
+            Level.WARNING, "manager-unreachable", message, command
+        )
 
 
 def check_nodes(view: View) -> Iterator[Finding]:

@@ -23,6 +23,7 @@ from manager.monitoring.alerts.core.outbox import check_deliveries
 from manager.monitoring.overview.core.cluster import (
     ManagerLink,
     Voter,
+    check_learners,
     check_manager_links,
     check_nodes,
     check_quorum,
@@ -86,6 +87,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     leader_id: str = ""
     partition_message: str = ""
     voters: Sequence[Voter]
+    unreachable_learners: Mapping[str, str] = {}
     overload_lags_s: Mapping[str, float] = {}
     manager_links: Sequence[ManagerLink] = ()
     autoscalers: Sequence[AutoscalerStatus] = ()
@@ -157,6 +159,8 @@ def _iter_checks(
     reports, may_read_messages = observed.health_reports, observed.has_cluster_wide_access
     check_voters = partial(check_quorum, observed.voters, observed.partition_message)
     yield "the quorum", partial(check_voters, has_leader=observed.has_leader)
+    if observed.has_leader:
+        yield "the new managers", partial(check_learners, observed.unreachable_learners)
     yield "overload", partial(check_overload, observed.overload_lags_s)
     yield "the managers' links", partial(check_manager_links, view, observed.manager_links)
     yield "lost nodes", partial(check_evictions, view)

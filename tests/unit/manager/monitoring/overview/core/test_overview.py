@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core.cluster import Voter, check_quorum
+from manager.monitoring.overview.core.cluster import Voter, check_learners, check_quorum
 from manager.monitoring.overview.core.overview import MAX_FINDINGS, Observations, build_overview
 from manager.state.core.tables import TABLES
 from manager.state.core.transaction import Transaction
@@ -93,6 +93,13 @@ def test_quorum(reachable: int, total: int, reasons: list[str]) -> None:
     voters = [Voter(f"m{number}", number < reachable) for number in range(total)]
 
     assert [finding.Reason for finding in check_quorum(voters, has_leader=True)] == reasons
+
+
+def test_promoted_node_that_the_leader_does_not_reach_is_named() -> None:
+    (finding,) = check_learners({"office": "192.168.1.10:2377"})
+
+    assert finding.Reason == "manager-unreachable"
+    assert "at 192.168.1.10:2377" in finding.Message
 
 
 @pytest.mark.parametrize(
