@@ -156,6 +156,7 @@ def new_node(
         engine.overlay.state,
         clock,
     )
+    images.server.on_listening = engine.wireguard.set_peer_port
     health.add_problem_source("the port for peers", images.server.list_problems)
     data = DataEnv(engine.containers)
     app.state.step_runner = _create_step_runner(data, images.server, certificates)

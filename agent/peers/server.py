@@ -49,10 +49,14 @@ class _RequestHead(Struct, frozen=True):
 
 
 class PeerServer:
-    """The node's server for its peers. `endpoint` is None until its port is open."""
+    """The node's server for its peers. `endpoint` is None until its port is open.
+
+    `on_listening` is called with the port's number.
+    """
 
     def __init__(self, certificates: Certificates) -> None:
         self.endpoint: PeerEndpoint | None = None
+        self.on_listening: Callable[[int], None] = lambda _port: None
         self.ticket_key = secrets.token_bytes(_KEY_BYTES)
         self._certificates = certificates
         self._identity = ServerIdentity()
@@ -97,6 +101,7 @@ class PeerServer:
         if self._error:
             log.warning("peers.not_served", error=self._error)
         if listeners.sockets:
+            self.on_listening(listeners.port)
             self.endpoint = PeerEndpoint(
                 Port=listeners.port,
                 Fingerprint=self._identity.fingerprint,

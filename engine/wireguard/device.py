@@ -51,6 +51,7 @@ class DeviceEnv:
     lock: asyncio.Lock
     on_change: Callable[[], None]
     on_damage: Callable[[], None]
+    get_peer_port: Callable[[], int]
 
 
 class Device:
@@ -111,7 +112,7 @@ class Device:
 
     async def _ensure_firewall(self, config: WireGuardConfig) -> None:
         env, settings = self._env, self._env.settings.current
-        tcp_ports = {_MANAGER_PORT, settings.image_peer_port} - {0}
+        tcp_ports = {_MANAGER_PORT, env.get_peer_port()} - {0}
         table = get_table_name(settings.firewall_table)
         if (script := table_script(table, env.link.name, config, tcp_ports)) != self._script:
             await env.ruleset.run(script)

@@ -54,7 +54,9 @@ class WireGuard:
             lock=asyncio.Lock(),
             on_change=self.changed.notify,
             on_damage=lambda: self.on_damage(),  # noqa: PLW0108  (it is replaced later)
+            get_peer_port=lambda: self._peer_port,
         )
+        self._peer_port = settings.current.image_peer_port
         self._device: Device | None = None
         self._saved: WireGuardConfig | None = None
         self._error = ""
@@ -91,6 +93,12 @@ class WireGuard:
         if self._error:
             problems.append(NodeProblem(reason="wireguard-failed", message=self._error))
         return problems
+
+    def set_peer_port(self, port: int) -> None:
+        """Let the peers connect to this port, which differs from the setting if that was taken."""
+        old_port, self._peer_port = self._peer_port, port
+        if port != old_port and self.config is not None:
+            self.on_damage()
 
     async def check_support(self) -> None:
         """Check that this node could create an interface, and change nothing.

@@ -153,7 +153,9 @@ def test_workers_with_one_private_address_behind_two_routers_work_together():
     workers = [Site(provider, Nat.MASQUERADE, "worker") for provider in Provider]
     with hosts_at_providers([Site(Provider.A), *workers]) as hosts:
         manager, first, second = hosts
-        with capture_cleartext(manager.network) as capture:
+        # Another program has the port for peers, so the node must serve them on another one.
+        holder = in_namespace(host_netns(first), lambda: socket.create_server(("", 2378)))
+        with holder, capture_cleartext(manager.network) as capture:
             create_wireguard_swarm(hosts)
             tasks = start_web(hosts)
             transfer_image_and_volume(manager, first, second, "relayed")
@@ -165,5 +167,6 @@ def test_workers_with_one_private_address_behind_two_routers_work_together():
 
         manager.docker("node", "promote", first.hostname, check=False)
         manager.docker("config", "create", "after-promotion", "-", stdin=b"written")
+        assert "it has no vote" in manager.skep("status", check=False)
         manager.docker("node", "demote", first.hostname)
         wait_until_settled(hosts, 1)
