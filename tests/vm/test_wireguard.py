@@ -1,5 +1,8 @@
 """WireGuard with the kernel's module: a manager, and two workers behind NAT that need its relay."""
 
+import subprocess
+import sys
+
 import pytest
 
 from tests.integration.cluster.cleartext import capture_cleartext
@@ -29,6 +32,8 @@ SITES = (
 
 @pytest.mark.timeout(3000)
 def test_kernel_relays_and_encrypts_through_a_rotation_and_a_lost_interface():
+    # The manager has 60 s to start, so its files are first read into the cache.
+    subprocess.run([sys.executable, "-c", "import manager.wiring"], check=True)
     with hosts_at_providers(SITES) as hosts, capture_cleartext(hosts[0].network) as capture:
         manager = hosts[0]
         create_wireguard_swarm(hosts, heartbeat="2m")  # an emulated machine is slow
