@@ -9,7 +9,7 @@ from tests.integration.cluster.internet import Nat, Provider, Site
 from tests.integration.cluster.lan import kill_all
 from tests.integration.cluster.wireguard_hosts import find_wireguard_interface, list_wireguard_go
 
-_RELAYED_WITHIN_S = 15
+_RELAYED_WITHIN_S = 10
 
 
 @dataclass(frozen=True)
