@@ -162,7 +162,7 @@ def test_nothing_leaks_without_the_daemon_and_the_next_one_repairs_all(nodes):
 def test_killed_wireguard_go_is_restarted(nodes):
     _, _, office, home, _ = nodes
     if office.call("implementation") == "kernel":
-        pytest.skip("the kernel has WireGuard")
+        pytest.skip("this kernel has WireGuard")
 
     (pid,) = office.list_wireguard_go()
     os.kill(pid, signal.SIGKILL)
