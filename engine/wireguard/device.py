@@ -108,6 +108,7 @@ class Device:
     async def close(self) -> None:
         """Stop the tasks. The interface stays, and keeps carrying traffic."""
         await cancel(*self._tasks)
+        self._monitor.handover.release()
         self._monitor.close()
 
     async def _ensure_firewall(self, config: WireGuardConfig) -> None:

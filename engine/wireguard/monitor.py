@@ -17,6 +17,7 @@ from engine.wireguard.core.wg_format import (
     format_changes,
     parse_dump,
 )
+from engine.wireguard.handover import KeyHandover
 from engine.wireguard.keys import KeyFiles
 from engine.wireguard.sockets import ProbeSocket, check_port_is_free
 from engine.wireguard.tools import run_wg
@@ -26,6 +27,7 @@ from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
+_BATCH_SIZE: Final = 1000  # a batch is one argument of a shell, which may have 128 KiB
 _MIN_PAUSE_S: Final = 0.005
 _FAILURE_PAUSE_S: Final = 0.5
 _KEY_NOTICES, _KEY_NOTICE_PAUSE_S = 2, 0.03
@@ -39,6 +41,7 @@ class PeerMonitor:
 
     def __init__(self, interface: str, table: PeerTable, key_files: KeyFiles, clock: Clock) -> None:
         self.table = table
+        self.handover = KeyHandover(interface)
         self.public_key, self.port = "", 0
         self.on_synced: Callable[[], None] = lambda: None
         self.on_mtu_reply: Callable[[Probe], None] = lambda _: None
@@ -79,17 +82,22 @@ class PeerMonitor:
         self._limit_s = self._now_s
         self._wake.clear()
         device = parse_dump(await finish_in_thread(run_wg, "show", self._interface, "dump"))
-        if has_lost_sessions or (device.public_key, device.port) != (self.public_key, self.port):
-            await finish_in_thread(self._reset_device, device)
-            device = device._replace(peers={})
+        is_current = (device.public_key, device.port) == (self.public_key, self.port)
+        if needs_reset := has_lost_sessions or not is_current:
             self.table.restart(self._now_s)
         if self._socket is not None:
             self._socket.read()
         # A ping that has arrived meanwhile may have moved an endpoint since it was read.
         is_outdated = self._wake.is_set()
-        if changes := self.table.step(device.peers, self._now_s, is_outdated=is_outdated):
+        entries = {} if needs_reset else device.peers
+        changes = self.table.step(entries, self._now_s, is_outdated=is_outdated)
+        if needs_reset:
+            await finish_in_thread(self._reset_device, device, changes)
+        elif changes:
             await finish_in_thread(self._change_peers, changes)
         self.send(self.table.take_pings(self._now_s))
+        if (next_keys := self.table.map_next_keys()) != self.handover.next_keys:
+            await finish_in_thread(self.handover.update, next_keys)
         self._wake.set()
         self.on_synced()
 
@@ -133,15 +141,19 @@ class PeerMonitor:
         elif self.table.receive(probe, self._now_s):
             self._wake.set()
 
-    def _reset_device(self, device: DeviceState) -> None:
+    def _reset_device(self, device: DeviceState, changes: Sequence[PeerChange]) -> None:
         if device.port != self.port:
             check_port_is_free(self.port)
         # The peers go first. Traffic would otherwise start a handshake with the new key just before
         # the next step's, and a peer ignores the second of two handshakes within 20 ms.
-        if device.peers:
-            self._change_peers([RemovePeer(key) for key in device.peers])
+        keys = list(device.peers)
+        batches = (keys[start : start + _BATCH_SIZE] for start in range(0, len(keys), _BATCH_SIZE))
+        removals = [("set", self._interface, *format_changes(map(RemovePeer, b))) for b in batches]
         settings = ("listen-port", str(self.port), "private-key", "/dev/stdin")
-        run_wg("set", self._interface, *settings, stdin=self._key_files.read_private_key())
+        key = self._key_files.read_private_key()
+        run_wg(
+            "set", self._interface, *settings, *format_changes(changes), stdin=key, first=removals
+        )
 
     def _change_peers(self, changes: Sequence[PeerChange]) -> None:
         run_wg("set", self._interface, *format_changes(changes))

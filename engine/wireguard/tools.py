@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from collections.abc import Sequence
 from typing import Final
 
 from skep.api.errors import Internal, Unsupported
 
 SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _TIMEOUT_S: Final = 10
+_SEQUENCE: Final = 'while [ "$1" != -- ]; do "$0" $1 || exit; shift; done; shift; exec "$0" "$@"'
 
 
 class WgFailed(Internal):
@@ -35,14 +37,19 @@ def find_wg() -> str:
     raise Unsupported("WireGuard needs the program wg: install the package wireguard-tools")
 
 
-def run_wg(*arguments: str, stdin: str = "") -> str:
+def run_wg(*arguments: str, stdin: str = "", first: Sequence[Sequence[str]] = ()) -> str:
     """Run `wg` and return its output, which may contain the private key and must not be logged.
 
+    first:   commands to run before, whose arguments have no spaces. One shell runs them all, so
+             that the daemon's end cannot interrupt the sequence.
     Errors:  Unsupported if it is not installed; WgFailed.
     """
+    command = [find_wg(), *arguments]
+    if first:
+        command = ["/bin/sh", "-fc", _SEQUENCE, command[0], *map(" ".join, first), "--", *arguments]
     try:
         result = subprocess.run(
-            [find_wg(), *arguments],
+            command,
             input=stdin,
             capture_output=True,
             text=True,

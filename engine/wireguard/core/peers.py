@@ -129,6 +129,14 @@ class PeerTable:
         self._next_read_s = now_s if is_outdated else now_s + self._choose_read_interval_s(now_s)
         return [*changes, *(RemovePeer(key) for key in entries if key not in wanted)]
 
+    def map_next_keys(self) -> dict[str, frozenset[str]]:
+        """Return the allowed addresses that each unused next key will get. Call it after `step`."""
+        return {
+            path.peer.NextPublicKey: self._list_allowed_ips(path)
+            for address, path in self._paths.items()
+            if path.peer.NextPublicKey not in ("", self._keys.get(address))
+        }
+
     def list_statuses(self) -> tuple[WireGuardPeerStatus, ...]:
         """Return the status of each peer."""
         relay_ids = {path.peer.RelaySlot: path.peer.NodeID for path in self._paths.values()}
