@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from collections.abc import Sequence
@@ -40,6 +41,7 @@ def find_wg() -> str:
 def run_wg(*arguments: str, stdin: str = "", first: Sequence[Sequence[str]] = ()) -> str:
     """Run `wg` and return its output, which may contain the private key and must not be logged.
 
+    stdin:   at most a key.
     first:   commands to run before, whose arguments have no spaces. One shell runs them all, so
              that the daemon's end cannot interrupt the sequence.
     Errors:  Unsupported if it is not installed; WgFailed.
@@ -47,10 +49,15 @@ def run_wg(*arguments: str, stdin: str = "", first: Sequence[Sequence[str]] = ()
     command = [find_wg(), *arguments]
     if first:
         command = ["/bin/sh", "-fc", _SEQUENCE, command[0], *map(" ".join, first), "--", *arguments]
+    # The input is in the pipe before `wg` starts. If the daemon ended in between, `wg` would read
+    # an empty key, and take the interface's key away.
+    reader, writer = os.pipe()
+    with open(writer, "w", encoding="utf-8") as pipe:
+        pipe.write(stdin)
     try:
         result = subprocess.run(
             command,
-            input=stdin,
+            stdin=reader,
             capture_output=True,
             text=True,
             env={},
@@ -61,6 +68,8 @@ def run_wg(*arguments: str, stdin: str = "", first: Sequence[Sequence[str]] = ()
         raise WgTimedOut(arguments[0], f"no answer in {_TIMEOUT_S} s") from None
     except OSError as error:
         raise WgFailed(arguments[0], str(error)) from error
+    finally:
+        os.close(reader)
     if result.returncode:
         raise WgFailed(arguments[0], result.stderr.strip() or f"exit code {result.returncode}")
     return result.stdout
