@@ -22,6 +22,7 @@ from skep.client.machines.machine import Machine
 
 if TYPE_CHECKING:
     from skep.client.machines.ssh import SshMachine
+from skep.client.output.terminal import print_error
 
 _LOGIN_TIMEOUT_S: Final = 300.0  # ssh may ask about a host key, or for a passphrase
 _LOCAL_TIMEOUT_S: Final = 10.0
@@ -145,8 +146,9 @@ class SshConnections:
                 return
             if self._password_file is not None:
                 break
+            print_error(f"sudo on {machine.destination} did not accept the password")
             password = None
-        raise Unauthenticated(f"sudo on {machine.destination} did not accept the password")
+        raise Unauthenticated(f"cannot use sudo on {machine.destination}: the password is wrong")
 
     def _read_password(self, destination: Destination) -> str:
         if self._password_file is not None:

@@ -3,6 +3,7 @@
 import secrets
 import subprocess
 import sys
+from contextlib import contextmanager
 
 import pytest
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from skep.client.machines.setup.core.hosts import Host, Manager
 from skep.client.machines.setup.core.plan import Planner
 from skep.client.machines.ssh import SshMachine
 from tests.fakes.hosts import make_cluster
+from tests.integration.cluster.internet import Internet, Nat, Provider, Site
 from tests.integration.cluster.lan import Lan
 
 _DENY_ALL = {
@@ -36,9 +38,9 @@ sys.stdin.read()
 """
 
 
-@pytest.fixture
-def lan():
-    lan = Lan(secrets.token_hex(3), 3)
+@contextmanager
+def run_manager(lan):
+    """Build a network whose first host is a manager."""
     try:
         lan.build()
         command = ["ip", "netns", "exec", lan.namespace(0), sys.executable, "-c", _MANAGER]
@@ -49,26 +51,58 @@ def lan():
         lan.destroy()
 
 
-def test_closed_ports_are_found_and_the_planned_rules_open_them(lan):
-    machines = {
-        name: SshMachine(Destination(name), ["ip", "netns", "exec", lan.namespace(n), "sh", "-c"])
-        for n, name in enumerate(("node1", "node2", "node3"))
+@pytest.fixture
+def lan():
+    with run_manager(Lan(secrets.token_hex(3), 3)) as lan:
+        yield lan
+
+
+def open_machines(lan):
+    return {
+        f"node{n + 1}": SshMachine(
+            Destination(f"node{n + 1}"), ["ip", "netns", "exec", lan.namespace(n), "sh", "-c"]
+        )
+        for n in range(lan.size)
     }
-    managers = [Manager(name="node1", ip=lan.address(0), firewalls=())]
-    cluster = replace(make_cluster(), managers=managers)
 
-    def make_planner():
-        hosts = [
-            Host(name=n, facts=read_facts(machines[n]), firewalls=read_firewalls(machines[n]))
-            for n in _DENY_ALL
-        ]
-        probes = probe.probe_paths(cluster, hosts, machines)
-        return Planner(cluster=cluster, hosts=hosts, probes=probes, role=NodeRole.MANAGER)
 
+def make_planner(lan, role=None):
+    machines = open_machines(lan)
+    manager = Manager(name="node1", ip=lan.address(0), firewalls=())
+    cluster = replace(make_cluster(), managers=[manager])
+    hosts = [
+        Host(name=name, facts=read_facts(machine), firewalls=read_firewalls(machine))
+        for name, machine in machines.items()
+        if name != manager.name
+    ]
+    probes = probe.probe_paths(cluster, hosts, machines)
+    return Planner(cluster=cluster, hosts=hosts, probes=probes, role=role)
+
+
+def test_public_address_of_a_cloud_is_found_and_a_machine_in_an_office_dials_out():
+    sites = [
+        Site(Provider.A),
+        Site(Provider.B, Nat.MASQUERADE, "worker"),
+        Site(Provider.A, Nat.ONE_TO_ONE),
+        Site(Provider.B),
+    ]
+    with run_manager(Internet(secrets.token_hex(3), len(sites), sites=sites)) as internet:
+        plan = make_planner(internet).plan()
+
+    assert [(placement.role, placement.ip) for placement in plan.placements] == [
+        ("worker", ""),
+        ("manager", internet.address(2)),
+        ("manager", internet.address(3)),
+    ]
+    assert (plan.problems, plan.warnings, plan.rules) == ([], [], {})
+
+
+def test_closed_ports_are_found_and_the_planned_rules_open_them(lan):
+    machines = open_machines(lan)
     for name, script in _DENY_ALL.items():
         machines[name].run(script)
     before = {name: read_firewalls(machines[name]) for name in _DENY_ALL}
-    closed = make_planner()
+    closed = make_planner(lan, NodeRole.MANAGER)
     assert [problem.split("; ")[1] for problem in closed.plan().problems] == [
         "its own nftables blocks 2377/tcp and 51820/udp",
         "its own iptables blocks 2377/tcp and 51820/udp",
@@ -77,9 +111,9 @@ def test_closed_ports_are_found_and_the_planned_rules_open_them(lan):
     rules = replace(closed, may_open=True).plan().rules
     for name in [*rules, *rules]:
         machines[name].run("\n".join(map(format_addition, rules[name])))
-    opened = make_planner()
+    opened = make_planner(lan, NodeRole.MANAGER)
     assert (opened.probes.closed, opened.plan().rules) == ((), {})
-    assert opened.probes.list_seen_ips(cluster, "node2") == [lan.address(1)]
+    assert opened.probes.list_seen_ips(opened.cluster, "node2") == [lan.address(1)]
     assert machines["node2"].run("nft list ruleset").stdout.count("skep-setup") == 2
 
     for name in rules:

@@ -33,6 +33,31 @@ def read_record(server):
     return json.loads(server.run("cat", "/var/lib/skep-setup/record.json"))
 
 
+def test_setup_continues_after_a_kill_during_apt_and_names_a_firewall_outside():
+    package = package_for("debian12")
+    with boot_fleet("debian12", "debian12", is_fresh=True) as fleet:
+        node1, node2 = fleet.servers
+        init = f"skep cluster init root@node1 --no-wireguard --package {package} --yes"
+        log = node1.root / "var/log/dpkg.log"
+        with fleet.start(init) as process:
+            wait_until(lambda: "unpacked conmon" in log.read_text(), "dpkg", 600)
+            os.killpg(process.pid, signal.SIGKILL)
+
+        fleet.run(init, timeout_s=1200)
+
+        assert {"skep", "conmon", "haproxy"} <= set(read_record(node1)["packages"])
+        assert "sudo" not in read_record(node1)["packages"]
+
+        fleet.lan.partition(0)
+        refusal = fleet.run("skep node add admin@node2 --yes", exit_code=1)
+        assert "allow 2377/tcp and 2378/tcp outside it" in refusal
+        assert not (node2.root / "usr/bin/skep").exists()
+
+        fleet.lan.heal()
+        assert "node2 is now a worker" in fleet.run("skep node add admin@node2 -y", timeout_s=1200)
+        assert fleet.run(_LIST_NODES).splitlines()[1] == "node2 Ready Active "
+
+
 def test_manual_sets_up_three_managers_behind_their_own_firewalls():
     package = package_for("debian12")
     with boot_fleet("debian12", "debian12", "debian12") as fleet:
@@ -75,28 +100,3 @@ def test_manual_sets_up_three_managers_behind_their_own_firewalls():
         )
         node2.reboot()
         assert node2.run("nft", "list", "ruleset").count("skep-setup") == 4
-
-
-def test_setup_continues_after_a_kill_during_apt_and_names_a_firewall_outside():
-    package = package_for("debian12")
-    with boot_fleet("debian12", "debian12", is_fresh=True) as fleet:
-        node1, node2 = fleet.servers
-        init = f"skep cluster init root@node1 --no-wireguard --package {package} --yes"
-        log = node1.root / "var/log/dpkg.log"
-        with fleet.start(init) as process:
-            wait_until(lambda: "unpacked conmon" in log.read_text(), "dpkg", 600)
-            os.killpg(process.pid, signal.SIGKILL)
-
-        fleet.run(init, timeout_s=1200)
-
-        assert {"skep", "conmon", "haproxy"} <= set(read_record(node1)["packages"])
-        assert "sudo" not in read_record(node1)["packages"]
-
-        fleet.lan.partition(0)
-        refusal = fleet.run("skep node add admin@node2 --yes", exit_code=1)
-        assert "allow 2377/tcp and 2378/tcp outside it" in refusal
-        assert not (node2.root / "usr/bin/skep").exists()
-
-        fleet.lan.heal()
-        assert "node2 is now a worker" in fleet.run("skep node add admin@node2 -y", timeout_s=1200)
-        assert fleet.run(_LIST_NODES).splitlines()[1] == "node2 Ready Active "
