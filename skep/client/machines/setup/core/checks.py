@@ -20,7 +20,7 @@ _CLOCK_ADVICE: Final = "set the wrong one, as with `timedatectl set-ntp true`"
 
 def find_problems(cluster: Cluster, hosts: Sequence[Host]) -> list[str]:
     """Return every reason why one of the machines cannot join or create the cluster."""
-    problems = []
+    problems: list[str] = []
     for index, host in enumerate(hosts):
         reasons = list(_check_name(cluster, host, hosts[:index]))
         if cluster.find_node(host) is None:

@@ -198,7 +198,7 @@ def _find_cure(firewalls: Sequence[Firewall], port: Port) -> list[FirewallRule]:
 def describe_closed(paths: Sequence[Path], firewalls: Sequence[Firewall] | None) -> str:
     """Name the closed ports of one address, the firewall at fault, and the rules to add."""
     ports_by_cause: dict[str, list[str]] = {}
-    commands = []
+    commands: list[str] = []
     for port in dict.fromkeys(path.port for path in paths):
         if denials := find_missing_rules(firewalls or (), port, Verdict.DENIED):
             cause = f"a rule of your own in its {denials[0].tool} refuses {{}}: remove that rule"
