@@ -98,6 +98,7 @@ def _run(args: argparse.Namespace) -> ExitCode:
             raise Conflict("\n  ".join(["nothing was changed:", *plan.problems]))
         if not confirm_plan(args):
             return ExitCode.OK
+        api.close()  # over ssh, an idle connection is a process of Skep on its machine
         if context is not None:
             api = move_context(context)
         cluster_api = None if plan.ends_cluster else api

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.errors import Conflict
-from skep.client.machines.apt import LOCK_FILE, run_detached
+from skep.client.machines.apt import run_detached
 from skep.client.machines.core.local_data import assess_data, list_running_containers
 from skep.client.machines.core.record import Departure
 from skep.client.machines.core.removal_state import MachineState, join_names
@@ -30,6 +30,7 @@ done
 _PURGE_SKEP: Final = f"""
 if dpkg-query --show skep >/dev/null 2>&1; then wait_for_lock dpkg --purge skep; fi
 rm -rf {CACHE_DIR}
+rmdir /run/wireguard 2>/dev/null || true
 if getent group docker | grep -q ':$' && ! command -v dockerd; then groupdel docker || true; fi
 """
 # Of the arguments, purge those that nothing needs and that the user has not asked for since. Skep
@@ -46,6 +47,8 @@ if [ -n "$unneeded" ] && ! simulate purge $unneeded | sed 's/:.*//' | grep -qvxF
     wait_for_lock apt-get purge -y -q --no-auto-remove -o Dpkg::Use-Pty=0 $unneeded
 fi
 """
+# The lock of `apt.py`, and the folders of its runs that have lost their connection.
+_REMOVE_APT_FILES: Final = "rm -rf /run/skep-install.*"
 _LIST_PACKAGES: Final = r"dpkg-query -W -f '${db:Status-Status} ${Package}\n'"
 # The disk is checked once more, since the daemon's last answer may be old. `engine.db` goes last,
 # as it marks the directory as Skep's. Prints the reason if the directory stays.
@@ -116,7 +119,7 @@ def clean_machine(
             )
     machine.run('rm -f -- "$@"', *record.files)
     notes = _purge_other_packages(machine, state)
-    machine.run('rm -f "$1"', LOCK_FILE)
+    machine.run(_REMOVE_APT_FILES)
     if not state.has_recorded_package:
         unique = f", with {join_names(departure.unique)}" if departure.unique else ""
         return [*notes, f"Skep stays installed{unique}: `skep node add` has not installed it"]

@@ -24,7 +24,8 @@ find / /run -xdev \( -path /var/log -o -path /var/cache/apt -o -path /var/lib/ap
 awk '$2 !~ "^/run/user" { print "mount " $2 }' /proc/mounts
 cat /proc/[0-9]*/comm 2>/dev/null | grep -E 'skep|python|conmon|haproxy|wireguard' || true
 """
-_NETWORK = "ip -br link; ip route show table all; ip rule; nft list ruleset"
+# IPv6 forwarding, which stays on until the next boot, brings anycast routes.
+_NETWORK = "ip -br link; ip route show table all | grep -v ^anycast; ip rule; nft list ruleset"
 _WRITE_ROWS = "echo start >>/rows/log; exec sleep 100000"
 
 
@@ -102,7 +103,8 @@ def test_dead_machine_takes_force_and_is_cleaned_when_it_returns(fleet):
 def test_removal_goes_on_after_a_kill_and_a_running_container_stops_it(fleet):
     server = find_task_host(fleet)
     command = f"skep node rm {server.hostname} --yes"
-    server.docker("run", "-d", "--name=vpn", "--stop-signal=KILL", "busybox", "sleep", "1000")
+    image = server.docker("images", "-q").split()[0]
+    server.docker("run", "-d", "--name=vpn", "--stop-signal=KILL", image, "sleep", "1000")
     assert "would stop with Skep: vpn" in fleet.run(command, exit_code=1)
     server.docker("rm", "-f", "vpn")
 
