@@ -78,6 +78,7 @@ class Path:
         self._sequence = 0  # changes with each move, so that older replies prove nothing
         self._has_reply = self._has_pinged_back = False
         self._received_bytes = 0
+        self._pinged_s = self._round_trip_s = 0.0
         self._candidates: list[str] = []
         self._round = -1
         self._search_ping_s = _FIRST_SEARCH_PING_S
@@ -119,10 +120,12 @@ class Path:
         if self.state is PathState.UP:
             self._suspect(entry, now_s)
 
-    def on_reply(self, sequence: int) -> None:
+    def on_reply(self, sequence: int, now_s: float) -> None:
         """Record the reply to a ping."""
         if sequence != self._sequence:
             return
+        if self.state is PathState.UP and self.deadline_s < math.inf:
+            self._round_trip_s = now_s - self._pinged_s
         self._has_reply = self.state is not PathState.UP
         self.deadline_s = 0.0 if self._has_reply else math.inf
 
@@ -133,7 +136,7 @@ class Path:
 
     def take_ping(self, now_s: float, interval_s: float) -> Probe:
         """Return the ping that is due, and schedule the next one."""
-        kind = ProbeKind.LIVENESS
+        kind, self._pinged_s = ProbeKind.LIVENESS, now_s
         match self.state:
             case PathState.UP:
                 self.next_ping_s = _round_up(now_s + interval_s, _REPLY_TIMEOUT_S)
@@ -217,6 +220,7 @@ class Path:
         return self._move(candidates[0] if candidates else "", is_reset=True)
 
     def _choose_deadline_s(self, now_s: float, *, is_restart: bool) -> float:
+        now_s += 1.5 * self._round_trip_s  # a handshake, and the packet that confirms it
         if is_restart and self._is_fast:
             return now_s + _QUICK_RETRY_S
         pace = _FAST_PACE if self._is_fast else _SLOW_PACE

@@ -73,6 +73,8 @@ class PeerTable:
         """Reconnect to all peers, after the interface has lost its sessions."""
         for path in self._paths.values():
             path.restart(now_s)
+        # The announcements of peers that switch keys at the same time are lost with the sessions.
+        self._switch_deadlines_s = dict.fromkeys(self._paths, now_s + _SWITCH_TIMEOUT_S)
 
     def receive(self, probe: Probe, now_s: float) -> bool:
         """Record a ping or a reply from a peer; return whether work may be due earlier."""
@@ -81,7 +83,7 @@ class PeerTable:
             return False
         if probe.is_reply:
             if probe.kind is not ProbeKind.NEXT_KEY:
-                path.on_reply(probe.sequence)
+                path.on_reply(probe.sequence, now_s)
             return path.deadline_s <= now_s
         if probe.kind is ProbeKind.NEXT_KEY:
             self._switch_deadlines_s[probe.address] = now_s + _SWITCH_TIMEOUT_S
