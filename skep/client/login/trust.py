@@ -62,14 +62,19 @@ def connect_to_manager(endpoint: Endpoint, known: KnownTrust) -> ManagerConnecti
         offered = fetch_pinned_ca(endpoint, known.fingerprint, "--ca-fingerprint")
         return _connect_by_offered_ca(endpoint, offered)
     # A pinned CA counts only when it is offered, so that a token's fingerprint can overrule it.
-    ca_file = None if known.is_pinned else known.ca_file
     if (offered_ca := fetch_ca(endpoint)) is None:
-        return _connect_by_file(endpoint, ca_file)
+        if known.is_pinned:
+            raise UnverifiedServer(
+                f"cannot verify {endpoint}: it no longer offers the CA of the earlier login. If it "
+                "now has its own certificate, give that certificate's CA with --tlscacert"
+            )
+        return _connect_by_file(endpoint, known.ca_file)
     try:
         return _connect_by_offered_ca(endpoint, offered_ca)
     except UnverifiedServer:
-        with suppress(UnverifiedServer):  # a proxy in between may have its own certificate
-            return _connect_by_file(endpoint, ca_file)
+        if not known.is_pinned:
+            with suppress(UnverifiedServer):  # a proxy in between may have its own certificate
+                return _connect_by_file(endpoint, known.ca_file)
         raise
 
 

@@ -110,6 +110,16 @@ def test_renewal_keeps_the_pinned_ca_and_does_not_ask_about_another(tmp_path, mo
         verify(OTHER.managers, OTHER.managers.certificate, "", **trust)
 
 
+@pytest.mark.parametrize("offered", ["", OURS.managers.certificate], ids=["none", "copied"])
+def test_system_ca_does_not_replace_a_pinned_ca(tmp_path, monkeypatch, offered):
+    (tmp_path / "system.pem").write_text(OTHER.managers.certificate)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
+    pinned = write_ca(tmp_path, OURS.managers.certificate)
+
+    with pytest.raises(UnverifiedServer):
+        verify(OTHER.managers, offered, "", ca_file=pinned, is_pinned=True)
+
+
 def test_unknown_ca_is_shown_and_needs_a_yes(monkeypatch, capsys):
     monkeypatch.setattr("sys.stdin", Terminal("\ny\n"))
 
