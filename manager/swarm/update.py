@@ -22,9 +22,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
 from manager.state.queries.compatibility import get_level
 from manager.state.refs import get_cluster
+from manager.swarm.core.kept_labels import keep_omitted_labels
 from manager.swarm.core.validate import check_swarm_spec
 from manager.upgrades.core.features import COMPATIBILITY_LEVELS, FeatureUnavailable
-from manager.wireguard.core.settings import check_wireguard_labels, keep_wireguard_labels
+from manager.wireguard.core.settings import check_wireguard_labels
 from skep.api.cluster_errors import StaleVersion
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.check import normalize_labels
@@ -50,7 +51,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
     cluster = get_cluster(env.store.view().clusters)
     if cluster.meta.version_index != version:
         raise StaleVersion
-    spec = replace(spec, Labels=keep_wireguard_labels(spec.Labels, cluster))
+    spec = replace(spec, Labels=keep_omitted_labels(spec.Labels, cluster))
     new_spec = normalize_labels(merge_spec(spec, cluster.spec), [cluster.spec])
     check_swarm_spec(new_spec)
     check_and_log_labels(

@@ -11,20 +11,7 @@ from manager.state.queries.node_release import has_engine_0_4
 from manager.wireguard.core.members import needs_interface
 from skep.api.errors import Conflict
 from skep.api.labels.row import Labels
-from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_KEY_ROTATION, WIREGUARD_PORT
-from skep.api.types.wireguard import WireGuardPhase
-
-
-def keep_wireguard_labels(labels: Labels, cluster: Cluster) -> dict[str, str]:
-    """Add the WireGuard labels that an update omits while WireGuard is in use.
-
-    Docker's SDKs replace all labels of the swarm, even if the caller has named none.
-    """
-    stored = cluster.spec.Labels
-    if not WIREGUARD.read(stored) and cluster.wireguard.phase is WireGuardPhase.OFF:
-        return dict(labels)
-    names = WIREGUARD.name, WIREGUARD_PORT.name, WIREGUARD_KEY_ROTATION.name
-    return {name: stored[name] for name in names if name in stored} | dict(labels)
+from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
 
 
 def check_wireguard_labels(labels: Labels, cluster: Cluster, nodes: Iterable[Node]) -> None:
