@@ -39,7 +39,9 @@ def plan_first_node(cluster: Cluster, host: Host, ip: str) -> Plan:
     """Plan a cluster's first node. Without peers, only its firewall's rules can be judged."""
     role = NodeRole.MANAGER
     ports = (*cluster.list_ports(role), *cluster.list_public_ports(role))
-    rules = [r for port in ports for r in find_missing_rules(host.firewalls, port, Verdict.CLOSED)]
+    rules = [
+        r for port in ports for r in _offer_rules(cluster, host.firewalls, port, Verdict.CLOSED)
+    ]
     return Plan(
         placements=[Placement(host=host, ip=ip, role=role)],
         rules={host.name: rules} if rules else {},
@@ -106,13 +108,17 @@ class Planner(Struct, frozen=True, kw_only=True):
         """Return the paths to a machine that stay closed."""
         may_open = self.may_open and not self._is_behind_nat(host, ip)
         closed = self.probes.list_closed(host.name, ip, *ports)
-        return [path for path in closed if not (may_open and _find_cure(host.firewalls, path.port))]
+        return [
+            path
+            for path in closed
+            if not (may_open and _find_cure(self.cluster, host.firewalls, path.port))
+        ]
 
     def _explain_not_manager(self, host: Host, ip: str) -> str:
         if blocked := self._list_blocked(host, ip, self.cluster.list_ports(NodeRole.MANAGER)):
             if self._is_behind_nat(host, ip):
                 return f"it is behind NAT at {ip}, where no other node can dial it"
-            return describe_closed(blocked, host.firewalls)
+            return _describe_closed(self.cluster, blocked, host.firewalls)
         return ""
 
     def _place(self, host: Host, ip: str, chosen: Sequence[str]) -> Placement:
@@ -133,9 +139,9 @@ class Planner(Struct, frozen=True, kw_only=True):
         host, rules = placement.host, []
         for port in self.cluster.list_ports(placement.role) if placement.ip else ():
             if self.probes.list_closed(host.name, ip, port):
-                rules += _find_cure(host.firewalls, port)
+                rules += _find_cure(self.cluster, host.firewalls, port)
             elif not self.probes.list_opened(host.name, ip, port):
-                rules += find_missing_rules(host.firewalls, port, Verdict.CLOSED)
+                rules += _offer_rules(self.cluster, host.firewalls, port, Verdict.CLOSED)
         for port in self.cluster.list_public_ports(placement.role):
             rules += find_missing_rules(host.firewalls, port, Verdict.CLOSED)
         return rules
@@ -144,9 +150,9 @@ class Planner(Struct, frozen=True, kw_only=True):
         firewalls, rules = manager.firewalls or (), []
         for port in (manager.port, *self.cluster.node_ports):
             if self.probes.list_closed(manager.name, manager.ip, port):
-                rules += _find_cure(firewalls, port)
+                rules += _find_cure(self.cluster, firewalls, port)
             elif not self.probes.list_opened(manager.name, manager.ip, port):
-                rules += find_missing_rules(firewalls, port, Verdict.CLOSED)
+                rules += _offer_rules(self.cluster, firewalls, port, Verdict.CLOSED)
         return rules
 
     def _check_manager(self, manager: Manager, plan: Plan) -> None:
@@ -154,7 +160,7 @@ class Planner(Struct, frozen=True, kw_only=True):
         blocked = [
             path
             for path in self.probes.list_closed(manager.name, manager.ip, *ports)
-            if not (self.may_open and _find_cure(manager.firewalls or (), path.port))
+            if not (self.may_open and _find_cure(self.cluster, manager.firewalls or (), path.port))
         ]
         # WireGuard needs only one direction, so the manager may dial the node instead.
         dialled = {
@@ -166,7 +172,9 @@ class Planner(Struct, frozen=True, kw_only=True):
         if blocked:
             is_fatal = any(p.port == manager.port or p.source not in dialled for p in blocked)
             messages = plan.problems if is_fatal else plan.warnings
-            messages.append(f"{manager.name}: {describe_closed(blocked, manager.firewalls)}")
+            messages.append(
+                f"{manager.name}: {_describe_closed(self.cluster, blocked, manager.firewalls)}"
+            )
 
     def _check_host(self, placement: Placement, ip: str, plan: Plan) -> None:
         host, node = placement.host, self.cluster.find_node(placement.host)
@@ -178,9 +186,9 @@ class Planner(Struct, frozen=True, kw_only=True):
         elif not self.cluster.has_wireguard and (
             blocked := self._list_blocked(host, ip, self.cluster.node_ports)
         ):
+            causes = _describe_closed(self.cluster, blocked, host.firewalls)
             plan.problems.append(
-                f"{host.name}: {describe_closed(blocked, host.firewalls)}. After `skep wireguard "
-                "enable`, a worker needs no open port"
+                f"{host.name}: {causes}. After `skep wireguard enable`, a worker needs no open port"
             )
         if node and node.Spec.Role == NodeRole.MANAGER and placement.role is NodeRole.WORKER:
             plan.problems.append(
@@ -188,23 +196,32 @@ class Planner(Struct, frozen=True, kw_only=True):
             )
 
 
-def _find_cure(firewalls: Sequence[Firewall], port: Port) -> list[FirewallRule]:
+def _offer_rules(
+    cluster: Cluster, firewalls: Sequence[Firewall], port: Port, *verdicts: Verdict
+) -> list[FirewallRule]:
+    """Return the missing rules for a port; none for VXLAN, since a rule admits any address."""
+    return [] if port == cluster.vxlan_port else find_missing_rules(firewalls, port, *verdicts)
+
+
+def _find_cure(cluster: Cluster, firewalls: Sequence[Firewall], port: Port) -> list[FirewallRule]:
     """Return the rules that open a closed port; none if the user's own rule refuses it."""
     if find_missing_rules(firewalls, port, Verdict.DENIED):
         return []
-    return find_missing_rules(firewalls, port, Verdict.CLOSED, Verdict.LIMITED)
+    return _offer_rules(cluster, firewalls, port, Verdict.CLOSED, Verdict.LIMITED)
 
 
-def describe_closed(paths: Sequence[Path], firewalls: Sequence[Firewall] | None) -> str:
+def _describe_closed(
+    cluster: Cluster, paths: Sequence[Path], firewalls: Sequence[Firewall] | None
+) -> str:
     """Name the closed ports of one address, the firewall at fault, and the rules to add."""
     ports_by_cause: dict[str, list[str]] = {}
     commands: list[str] = []
     for port in dict.fromkeys(path.port for path in paths):
         if denials := find_missing_rules(firewalls or (), port, Verdict.DENIED):
             cause = f"a rule of your own in its {denials[0].tool} refuses {{}}: remove that rule"
-        elif rules := _find_cure(firewalls or (), port):
+        elif rules := find_missing_rules(firewalls or (), port, Verdict.CLOSED, Verdict.LIMITED):
             cause = f"its own {rules[0].tool} blocks {{}}"
-            commands += map(format_rule, rules)
+            commands += map(format_rule, _find_cure(cluster, firewalls or (), port))
         elif firewalls is None:
             cause = "allow {} in its own firewall, and in any outside it"
         else:
@@ -214,6 +231,10 @@ def describe_closed(paths: Sequence[Path], firewalls: Sequence[Firewall] | None)
             )
         ports_by_cause.setdefault(cause, []).append(str(port))
     causes = [cause.format(" and ".join(ports)) for cause, ports in ports_by_cause.items()]
+    if any(path.port == cluster.vxlan_port for path in paths):
+        causes.append(
+            f"{cluster.vxlan_port} has no authentication, so allow it only from the nodes"
+        )
     if commands:
         causes.append(f"use --open-firewall, or run there: {'; '.join(commands)}")
     sources = ", ".join(dict.fromkeys(path.source for path in paths))

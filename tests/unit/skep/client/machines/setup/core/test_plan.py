@@ -128,6 +128,17 @@ def test_worker_without_wireguard_must_be_reachable():
     assert "allow 4789/udp outside it" in problem
 
 
+def test_vxlan_port_is_never_opened_to_every_address():
+    cluster, host = make_cluster(has_wireguard=False), make_host(2, firewalls=make_ufw())
+
+    result = plan(cluster, [host], lambda path: path.target == host.name, may_open=True)
+
+    [problem] = result.problems
+    assert "blocks 4789/udp; 4789/udp has no authentication, so allow it only from" in problem
+    assert list_ports(result) == {host.name: ["2378/tcp", "80/tcp", "443/tcp"]}
+    assert "4789/udp" not in list_ports(plan_first_node(cluster, host, "10.0.0.2"))[host.name]
+
+
 def test_firewall_that_admits_the_nodes_gets_no_wider_rule():
     firewalls = make_ufw("Anywhere  ALLOW IN  10.0.0.0/24", "80,443/tcp  ALLOW IN  192.0.2.0/24")
 
