@@ -8,6 +8,15 @@ from typing import Final
 DEFAULT_DATA_ROOT: Final = "/var/lib/skep"
 DOCKER_DATA_ROOT: Final = PurePosixPath("/var/lib/docker")
 
+OWN_ENTRIES: Final = (
+    *("engine.db", "engine.db-reserve", "engine.db-shm", "engine.db-wal", "engine.db-journal"),
+    *("daemon.lock", "engine-id", "origin.json", "api-port.json", "origin.json.new"),
+    *("api-port.json.new", "audit", "build", "cluster-volumes", "containers", "docker"),
+    *("gateway-logs", "image", "images", "kept-logs", "layers", "migration", "overlay2", "plugins"),
+    *("restic", "roots", "sigstore", "swarm", "trash", "volumes", "wireguard"),
+)
+"""The names that Skep creates in its data root. `skep node rm` deletes no others."""
+
 JSON_LOGS_DIRECTORY: Final = "docker/containers"
 """Relative to Skep's data root. Separate from the CRI logs, so no `*.log` glob matches both."""
 

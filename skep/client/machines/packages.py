@@ -42,8 +42,8 @@ def add_package_flag(parser: argparse.ArgumentParser) -> None:
         default=[],
         metavar="FILE",
         help="Skep's Debian package: a file, a folder, or an https address, which may end with "
-        "#sha256=DIGEST; repeat it for several systems (default: that of a node, or a build in "
-        "the clone that this command was installed from)",
+        "#sha256=DIGEST; repeat it for several systems (default: that of a manager, or a build "
+        "in the clone that this command was installed from)",
     )
 
 
@@ -161,9 +161,9 @@ class PackageFinder:
                 else "this command was not installed from a clone"
             )
             raise NotFound(
-                f"there is no package of Skep {wanted.version} for {platform}: no node has it, and "
-                f"{reason}. Run `{format_build_command(platform)}` in a clone of that version, and "
-                "name the file with --package"
+                f"there is no package of Skep {wanted.version} for {platform}: no manager has it, "
+                f"and {reason}. Run `{format_build_command(platform)}` in a clone of that version, "
+                "and name the file with --package"
             )
         print_error(f"Building the package for {platform} in {clone.path}")
         return build_package(clone, platform, self._make_folder())

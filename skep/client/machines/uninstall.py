@@ -1,4 +1,7 @@
-"""Take a machine out of its swarm, and undo what its record lists. Each step can be repeated."""
+"""Take a machine out of its swarm, and undo what its record lists. Each step can be repeated.
+
+A file or package is deleted only if it is still as Skep left it, and nothing else uses it.
+"""
 
 from __future__ import annotations
 
@@ -6,16 +9,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.data_root import DEFAULT_DATA_ROOT
+from skep.api.data_root import DEFAULT_DATA_ROOT, OWN_ENTRIES
 from skep.api.errors import Conflict
 from skep.client.machines.apt import run_detached
 from skep.client.machines.core.local_data import assess_data, list_running_containers
-from skep.client.machines.core.record import Departure
+from skep.client.machines.core.record import FILE_SIGNATURE, Departure, Record
 from skep.client.machines.core.removal_state import MachineState, join_names
 from skep.client.machines.firewall import remove_rules
 from skep.client.machines.local_data import read_local_data
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_install import CACHE_DIR
+from skep.client.machines.package_install import CACHE_DIR, PACKAGED_CONFIG
 from skep.client.machines.record import update_record
 
 _LEAVE_TIMEOUT_S: Final = 600.0
@@ -26,23 +29,50 @@ for user; do
     if id -nG "$user" 2>/dev/null | grep -qw docker; then gpasswd -d "$user" docker; fi
 done
 """
-# The package has created the group, unless Docker has.
-_PURGE_SKEP: Final = f"""
-if dpkg-query --show skep >/dev/null 2>&1; then wait_for_lock dpkg --purge skep; fi
+_CONFIG_DIR: Final = "/etc/skep"
+_LIST_USER_CONFIG: Final = r"""
+[ -d "$1" ] || exit 0
+if printf %s "$2" | cmp -s - "$1/daemon.json"; then own=daemon.json; else own=; fi
+ls -A "$1/" | grep -vxF "$own" || true
+"""
+_REMOVE_SKEP: Final = f"""
+if dpkg-query --show skep >/dev/null 2>&1; then wait_for_lock dpkg "$1" skep; fi
 rm -rf {CACHE_DIR}
 rmdir /run/wireguard 2>/dev/null || true
+"""
+_REMOVE_GROUP: Final = """
 if getent group docker | grep -q ':$' && ! command -v dockerd; then groupdel docker || true; fi
 """
-# Of the arguments, purge those that nothing needs and that the user has not asked for since. Skep
-# has asked apt for the programs that its package only suggests or recommends.
+# Prints the files that stay.
+_DELETE_FILES: Final = """
+signature=$1
+shift
+for file; do
+    if head -c 200 "$file" 2>/dev/null | grep -qF "$signature"; then rm -f "$file"; fi
+    [ ! -e "$file" ] || echo "$file"
+done
+"""
+# Of the arguments, purge those that no package needs or recommends, and that the user has neither
+# asked for nor configured. Skep has asked apt for WireGuard's programs itself, so their mark does
+# not tell. People rely on certificates and ssh without ever asking for them.
 _PURGE_OTHERS: Final = r"""
 ours=$(printf '%s\n' "$@")
 select_ours() { sed 's/:.*//' | grep -xF "$ours" || true; }
 simulate() { apt-get -s "$@" | awk '$1 == "Remv" || $1 == "Purg" { print $2 }'; }
-named=$(apt-mark showmanual wireguard-tools wireguard-go docker-cli tini | select_ours)
-[ -z "$named" ] || wait_for_lock apt-mark auto $named
-unneeded=$(simulate autoremove -o APT::AutoRemove::RecommendsImportant=false \
-    -o APT::AutoRemove::SuggestsImportant=false | select_ours)
+if [ -z "$(ls -A /etc/wireguard 2>/dev/null)$(wg show interfaces 2>/dev/null)" ]; then
+    named=$(apt-mark showmanual | grep -xE 'wireguard-(tools|go)' | select_ours)
+    [ -z "$named" ] || wait_for_lock apt-mark auto $named
+fi
+kept='ca-certificates|openssh-client'
+for name; do
+    if dpkg-query -W -f '${Conffiles}\n' "$name" 2>/dev/null | awk 'NF == 2 { print $2 "  " $1 }' |
+        md5sum -c 2>/dev/null | grep -q ': FAILED$'; then
+        kept="$kept|$(echo "$name" | sed 's/[+.]/[&]/g')"
+    fi
+done
+unneeded=$(simulate autoremove -o "APT::NeverAutoRemove::=^($kept)\$" \
+    -o APT::AutoRemove::RecommendsImportant=true -o APT::AutoRemove::SuggestsImportant=false |
+    select_ours)
 if [ -n "$unneeded" ] && ! simulate purge $unneeded | sed 's/:.*//' | grep -qvxF "$ours"; then
     wait_for_lock apt-get purge -y -q --no-auto-remove -o Dpkg::Use-Pty=0 $unneeded
 fi
@@ -51,23 +81,29 @@ fi
 _REMOVE_APT_FILES: Final = "rm -rf /run/skep-install.*"
 _LIST_PACKAGES: Final = r"dpkg-query -W -f '${db:Status-Status} ${Package}\n'"
 # The disk is checked once more, since the daemon's last answer may be old. `engine.db` goes last,
-# as it marks the directory as Skep's. Prints the reason if the directory stays.
+# as it marks the directory as Skep's: beside the user's files, a later daemon needs an empty one.
+# Prints the reasons if the directory stays.
 _DELETE_DATA: Final = r"""
-root=$1 mode=$2
-shift 2
-[ -e "$root/engine.db" ] || { ls -A "$root" | grep -vx lost+found | head -1; exit 0; }
+root=$1 mode=$2 own=$3
+shift 3
+[ -e "$root/engine.db" ] || { ls -A "$root" | grep -vx lost+found; exit 0; }
 [ ! -L "$root" ] || { echo "the files of the directory that it links to"; exit 0; }
 if grep -qF " $root/" /proc/mounts; then echo "a mounted file system"; exit 0; fi
+foreign=$(ls -Aq "$root" | grep -vxF -e "$own" -e lost+found) || true
+[ -z "$foreign" ] || printf '%s\n' "$foreign"
 if [ "$mode" = checked ]; then
-    for path in "$root"/volumes/*/ "$root"/containers/*/ "$root"/[0-9]*.[0-9]*/; do
+    [ -z "$foreign" ] || exit 0
+    for path in "$root"/volumes/*/ "$root"/containers/*/; do
         [ -d "$path" ] || continue
         for name; do [ "$path" != "$root/volumes/$name/" ] || continue 2; done
         echo "$path"
         exit 0
     done
 fi
-find "$root" -mindepth 1 -maxdepth 1 ! -name engine.db ! -name lost+found \
-    -exec rm -rf --one-file-system {} +
+for name in $own; do
+    [ "$name" = engine.db ] || rm -rf --one-file-system "$root/$name"
+done
+[ -z "$foreign" ] || { : >"$root/engine.db"; exit 0; }
 rm -f "$root/engine.db"
 rmdir "$root" 2>/dev/null || true
 """
@@ -109,21 +145,29 @@ def clean_machine(
     update_record(machine, lambda old: replace(old, departure=departure))
     remove_rules(machine)
     machine.run(_LEAVE_GROUP, *record.docker_group)
-    if state.has_recorded_package:
-        machine.api.close()
-        run_detached(machine, _PURGE_SKEP)
-        if remains := machine.run(_LIST_REMAINS).stdout.splitlines():
-            raise Conflict(
-                f"{machine.destination} still has {join_names(remains)}: remove that, or reboot "
-                "the machine"
-            )
-    machine.run('rm -f -- "$@"', *record.files)
-    notes = _purge_other_packages(machine, state)
+    notes = _remove_skep(machine, record) if state.has_recorded_package else []
+    replaced = machine.run(_DELETE_FILES, FILE_SIGNATURE, *record.files).stdout.splitlines()
+    notes += (f"kept {file}, which is no longer Skep's" for file in replaced)
+    notes += _purge_other_packages(machine, state)
     machine.run(_REMOVE_APT_FILES)
     if not state.has_recorded_package:
         unique = f", with {join_names(departure.unique)}" if departure.unique else ""
         return [*notes, f"Skep stays installed{unique}: `skep node add` has not installed it"]
     return notes + _delete_data(machine, departure, is_forced=should_delete_data)
+
+
+def _remove_skep(machine: Machine, record: Record) -> list[str]:
+    machine.api.close()
+    # A purge would delete the user's keys and certificates too.
+    names = machine.run(_LIST_USER_CONFIG, _CONFIG_DIR, PACKAGED_CONFIG).stdout.splitlines()
+    script = _REMOVE_SKEP + (_REMOVE_GROUP if record.has_new_group else "")
+    run_detached(machine, script, "--remove" if names else "--purge")
+    if remains := machine.run(_LIST_REMAINS).stdout.splitlines():
+        raise Conflict(
+            f"{machine.destination} still has {join_names(remains)}: remove that, or reboot the "
+            "machine"
+        )
+    return [f"kept {_CONFIG_DIR}, which has your {join_names(names)}"] if names else []
 
 
 def _purge_other_packages(machine: Machine, state: MachineState) -> list[str]:
@@ -151,6 +195,7 @@ def _delete_data(machine: Machine, departure: Departure, *, is_forced: bool) -> 
         return []
     if departure.unique and not is_forced:
         return [f"kept {root}, the only place of {join_names(departure.unique)}"]
-    arguments = root, "forced" if is_forced else "checked", *departure.spare_volumes
-    reason = machine.run(_DELETE_DATA, *arguments, timeout_s=_DELETE_TIMEOUT_S).stdout.strip()
-    return [f"kept {root}, which has {reason}"] if reason else []
+    mode = "forced" if is_forced else "checked"
+    arguments = root, mode, "\n".join(OWN_ENTRIES), *departure.spare_volumes
+    reasons = machine.run(_DELETE_DATA, *arguments, timeout_s=_DELETE_TIMEOUT_S).stdout.splitlines()
+    return [f"kept {root}, which has {join_names(reasons)}"] if reasons else []

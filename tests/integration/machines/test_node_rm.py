@@ -27,11 +27,13 @@ cat /proc/[0-9]*/comm 2>/dev/null | grep -E 'skep|python|conmon|haproxy|wireguar
 # IPv6 forwarding, which stays on until the next boot, brings anycast routes.
 _NETWORK = "ip -br link; ip route show table all | grep -v ^anycast; ip rule; nft list ruleset"
 _WRITE_ROWS = "echo start >>/rows/log; exec sleep 100000"
+_ALWAYS_KEPT = {f"package installed {name}" for name in ("ca-certificates", "openssl")}
 
 
 def describe(server):
     inside = server.run("sh", "-c", _DESCRIBE)
-    return set((inside + server.run("sh", "-c", _NETWORK, is_inside=False)).splitlines())
+    network = server.run("sh", "-c", _NETWORK, is_inside=False)
+    return set((inside + network).splitlines()) - _ALWAYS_KEPT
 
 
 @pytest.fixture(scope="module")
@@ -68,6 +70,7 @@ def test_contexts_manager_leaves_with_its_data_and_its_image(fleet):
     assert "cannot move rows" in refusal
     node3.docker("service", "update", "-q", "--constraint-rm=node.hostname==node3", "db")
     rows = node3.docker("exec", node3.docker("ps", "-qf", "name=db"), "cat", "/rows/log")
+    node3.run("sh", "-c", "echo secret >/etc/skep/backup.key")
 
     output = fleet.run(example("machines.md", "rm", {"rm node3\n": "rm node3 --yes\n"}))
 
@@ -76,12 +79,17 @@ def test_contexts_manager_leaves_with_its_data_and_its_image(fleet):
     host = find_task_host(fleet)
     moved = host.docker("exec", host.docker("ps", "-qf", "name=db"), "cat", "/rows/log")
     assert moved == f"{rows}\nstart"
-    assert describe(node3) ^ fleet.before[2] == set()
+    assert "kept /etc/skep, which has your backup.key" in output
+    assert node3.run("cat", "/etc/skep/backup.key").strip() == "secret"
+    changes = describe(node3) ^ fleet.before[2]
+    kept = "/etc/skep", "/var/lib/dpkg/info/skep.", "package config-files skep"
+    assert {line for line in changes if not line.startswith(kept)} == set()
 
 
 def test_dead_machine_takes_force_and_is_cleaned_when_it_returns(fleet):
     node3 = fleet.servers[2]
     fleet.run(f"skep node add admin@node3 {fleet.add}")
+    node3.run("rm", "/etc/skep/backup.key")
     node3.docker("volume", "create", "notes")
     node3.power_off()
 

@@ -12,6 +12,8 @@ from skep.client.machines.core.facts import Port
 FirewallTool: TypeAlias = Literal["ufw", "firewalld", "nftables", "iptables"]
 
 RECORD_VERSION: Final = 1
+FILE_SIGNATURE: Final = "Written by `skep cluster init`"
+"""Each of a record's `files` has this text near its start, until the user replaces the file."""
 
 
 class FirewallRule(Struct, frozen=True):
@@ -53,19 +55,23 @@ class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     packages:         the packages that the machine lacked, including dependencies.
     former_packages:  all packages before an installation that has not been seen to end.
+    has_new_group:    the machine lacked the group `docker`, which the package creates.
     docker_group:     the users that were added to the group `docker`.
     files:            the paths of files outside the packages.
     joining:          the id of the cluster that the machine is being added to, or "new" while it
                       creates one. It is "" once the command has finished.
+    was_activated:    the node has become active in this join, which is then never undone.
     """
 
     version: int
     packages: tuple[str, ...] = ()
     former_packages: tuple[str, ...] = ()
     firewall_rules: tuple[FirewallRule, ...] = ()
+    has_new_group: bool = False
     docker_group: tuple[str, ...] = ()
     files: tuple[str, ...] = ()
     joining: str = ""
+    was_activated: bool = False
     departure: Departure | None = None
 
 

@@ -61,10 +61,17 @@ def plan_removal(
             for claim in list_remaining_claims(cluster, leaving_ids)
             if claim.State is ClaimState.UNUSED
         )
+    unchecked = [target.name for target in targets if target.can_drain and not target.machine]
+    if unchecked:
+        warnings.append(
+            f"the tasks on {join_names(unchecked)} were not checked for unnamed volumes, which the "
+            "drain deletes with them. Copy their data out first, if it matters"
+        )
     if options.force:
         warnings += risks
     elif risks:
-        problems += [*risks, "--force goes on nevertheless, and deletes no data"]
+        promise = "" if unchecked else ", and deletes no data"
+        problems += [*risks, f"--force goes on nevertheless{promise}"]
     steps = {
         format_heading(target): list_steps(target, cluster, options, ends_cluster=ends_cluster)
         for target in targets

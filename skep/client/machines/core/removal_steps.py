@@ -67,10 +67,10 @@ def _list_machine_steps(
     if record.docker_group:
         yield f"remove {join_names(record.docker_group)} from the group docker"
     if record.files:
-        yield f"delete {join_names(record.files)}"
+        yield f"delete {join_names(record.files)}, unless you have replaced it"
     others = [name for name in record.packages if name != "skep"]
     if machine.has_recorded_package:
-        yield "purge the package skep, with /etc/skep"
+        yield "remove the package skep, and /etc/skep unless it has files of yours"
     if others:
         yield f"purge its dependencies, unless others need them: {join_names(others)}"
     departure = assess_data(machine.data, target.departure)

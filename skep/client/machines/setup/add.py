@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -17,7 +16,6 @@ from skep.client.machines.core.destination import Destination
 from skep.client.machines.core.firewall import Firewall
 from skep.client.machines.core.package import Build
 from skep.client.machines.firewall import add_rules, read_firewalls, remove_rules
-from skep.client.machines.locate import open_node
 from skep.client.machines.machine import Machine, run_in_parallel, run_on_all
 from skep.client.machines.package_files import Package
 from skep.client.machines.package_install import read_installation
@@ -27,7 +25,7 @@ from skep.client.machines.setup.consent import agree_on_plan, raise_problems
 from skep.client.machines.setup.core import steps
 from skep.client.machines.setup.core.addresses import list_candidates
 from skep.client.machines.setup.core.checks import find_problems, find_warnings
-from skep.client.machines.setup.core.hosts import Cluster, Host, has_ssh_label
+from skep.client.machines.setup.core.hosts import Cluster, Host
 from skep.client.machines.setup.core.plan import Plan, Planner
 from skep.client.machines.setup.core.roles import advise_on_managers, choose_managers
 from skep.client.machines.setup.install import set_joining
@@ -55,7 +53,8 @@ def add_nodes(
 ) -> None:
     """Add machines, each with its --advertise-addr or "". Errors: SkepError if any has failed."""
     setup = _survey(api, connector, addresses)
-    with PackageFinder(args.package, lambda: _open_nodes(setup, connector)) as finder:
+    # Root on a worker could forge the package, and so take over a new manager.
+    with PackageFinder(args.package, lambda: _list_manager_machines(setup)) as finder:
         packages = _find_packages(setup, finder)
         planner = _test_ports(setup, args.role)
         agreed = agree_on_plan(
@@ -102,15 +101,6 @@ def _survey(api: ApiClient, connector: Connector, addresses: Mapping[Destination
         print_warnings(find_warnings(cluster, host))
     cluster, managers = open_managers(connector, api, cluster, hosts)
     return _Setup(api, cluster, hosts, managers | {str(m.destination): m for m in machines})
-
-
-def _open_nodes(setup: _Setup, connector: Connector) -> Iterator[Machine]:
-    """Yield the machines of the managers, and then those of the workers."""
-    yield from _list_manager_machines(setup)
-    for node in filter(has_ssh_label, setup.cluster.nodes):
-        if node.Spec.Role != NodeRole.MANAGER and node.Status.State == "ready":
-            with suppress(SkepError):
-                yield open_node(connector, node)
 
 
 def _list_manager_machines(setup: _Setup) -> list[Machine]:

@@ -19,6 +19,7 @@ from skep.client.docker_config import (
     read_context,
 )
 from skep.client.login.contexts import LoginContext
+from skep.client.machines.core.record import FILE_SIGNATURE
 from skep.client.machines.locate import fetch_swarm_info
 from skep.client.machines.machine import Machine
 from skep.client.machines.record import update_record
@@ -32,9 +33,9 @@ from skep.client.machines.setup.core.steps import (
 from skep.client.output.terminal import print_warning
 
 # It comes first in the PATH, so it must give way to a real command that is installed later.
-DOCKER_RELAY: Final = """\
+DOCKER_RELAY: Final = f"""\
 #!/bin/sh
-# Written by `skep cluster init`: over ssh, Docker's client runs `docker system dial-stdio`.
+# {FILE_SIGNATURE}: over ssh, Docker's client runs `docker system dial-stdio`.
 for real in /usr/bin/docker /snap/bin/docker; do
     [ -x $real ] && exec $real "$@"
 done

@@ -38,6 +38,8 @@ def install_skep(machine: Machine, cluster: Cluster, host: Host, package: Packag
         print_step(host.name, "installing packages")
         before = host.record.former_packages or _list_packages(machine)
         update_record(machine, lambda old: replace(old, former_packages=before))
+        if package is not None and not machine.run("getent group docker", check=False).stdout:
+            update_record(machine, lambda old: replace(old, has_new_group=True))
         try:
             if package is None:
                 install_from_distribution(machine, extras)
@@ -72,4 +74,4 @@ def _record_new_packages(machine: Machine) -> None:
 
 def set_joining(machine: Machine, cluster_id: str) -> None:
     """Record the cluster that a machine is being added to; "" once that has ended."""
-    update_record(machine, lambda old: replace(old, joining=cluster_id))
+    update_record(machine, lambda old: replace(old, joining=cluster_id, was_activated=False))

@@ -11,6 +11,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
+from msgspec.structs import replace
+
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.nodes import Node, NodeAvailability
 from skep.api.types.swarm import Swarm, SwarmJoinRequest
@@ -19,8 +21,9 @@ from skep.client.machines.locate import fetch_membership
 from skep.client.machines.machine import Machine
 from skep.client.machines.package_files import Package
 from skep.client.machines.plan import print_step
+from skep.client.machines.record import update_record
 from skep.client.machines.setup.core.addresses import build_address_flags
-from skep.client.machines.setup.core.hosts import Cluster
+from skep.client.machines.setup.core.hosts import Cluster, Host
 from skep.client.machines.setup.core.plan import Placement
 from skep.client.machines.setup.install import install_skep, set_joining
 from skep.client.machines.setup.nodes import NotReady, update_node, wait_for_node
@@ -41,8 +44,7 @@ def join_cluster(
     if node is None:
         set_joining(machine, cluster.id)
     install_skep(machine, cluster, host, package)
-    is_paused = node is None or node.Spec.Availability == NodeAvailability.PAUSE
-    if node is not None and not (is_paused and cluster.is_unfinished(host)):
+    if node is not None and not _is_still_joining(api, cluster, host, node):
         update_node(api, node.ID, host.name)
         wait_for_node(api, cluster, machine, node.ID, timeout_s)
         return node.ID
@@ -54,7 +56,17 @@ def join_cluster(
         reason = error.message if isinstance(error, NotReady) else f"{host.name}: {error.message}"
         raise SkepError(f"{reason}\n  {_undo_join(api, machine)}") from error
     update_node(api, node_id, host.name, Availability=NodeAvailability.ACTIVE)
+    update_record(machine, lambda old: replace(old, was_activated=True))
     return node_id
+
+
+def _is_still_joining(api: ApiClient, cluster: Cluster, host: Host, node: Node) -> bool:
+    """Return whether a node is paused by an unfinished join, rather than by the user."""
+    is_paused = node.Spec.Availability == NodeAvailability.PAUSE
+    if not is_paused or not cluster.is_unfinished(host) or host.record.was_activated:
+        return False
+    # The command may have died between the activation and its record.
+    return not api.get("/tasks", list[object], query={"filters": {"node": [node.ID]}})
 
 
 def _join(api: ApiClient, cluster: Cluster, machine: Machine, placement: Placement) -> str:

@@ -93,7 +93,7 @@ def test_clone_builds_afresh_and_only_its_own_version(tmp_path, monkeypatch):
 
     with PackageFinder([], lambda: [node_with("a", "stale")]) as finder:
         assert finder.find_newest(DEBIAN_12).info.build.revision == "fresh"
-        with pytest.raises(NotFound, match=r"no node has it, and the clone \S+ has 0\.4\.0"):
+        with pytest.raises(NotFound, match=r"no manager has it, and the clone \S+ has 0\.4\.0"):
             finder.find(DEBIAN_13, Build("0.3.0"))
 
 

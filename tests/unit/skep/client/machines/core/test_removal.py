@@ -87,7 +87,7 @@ def test_stateful_service_moves_and_the_machine_ends_clean():
             "drain it",
             "leave the swarm, which deletes the node's keys and its tasks' logs",
             "remove admin from the group docker",
-            "purge the package skep, with /etc/skep",
+            "remove the package skep, and /etc/skep unless it has files of yours",
             "purge its dependencies, unless others need them: runc",
             "delete /var/lib/skep, which then has no data of its own",
             "remove the node from the cluster",
@@ -189,3 +189,11 @@ def test_drained_node_stays_while_a_task_a_claim_or_an_image_needs_it():
         "db still has rows on w1",
         "only they have the image app:1 of web",
     ]
+
+
+@pytest.mark.parametrize("error", ["", "no route"], ids=["--no-ssh", "no answer"])
+def test_drain_without_the_machine_warns_about_unnamed_volumes(error):
+    result = plan([Target(name="w1", node=create_node("w1"), machine_error=error)])
+
+    assert ["unnamed volumes" in warning for warning in result.warnings] == [True]
+    assert not any("deletes no data" in problem for problem in result.problems)

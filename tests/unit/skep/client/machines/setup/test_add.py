@@ -13,10 +13,13 @@ from skep.api.types.nodes import Node
 from skep.api.types.swarm import PeerNode, SwarmInfo
 from skep.client.connection.api_client import ErrorResponse
 from skep.client.core.endpoint import Endpoint
+from skep.client.machines import packages
 from skep.client.machines.core.destination import parse_destination
+from skep.client.machines.package_install import Installation
 from skep.client.machines.record import read_record
 from skep.client.machines.setup import add, nodes, survey
 from skep.client.machines.setup.core.paths import Probes
+from skep.client.machines.setup.install import set_joining
 from skep.process.times import to_api_time
 from tests.fakes.hosts import make_facts, make_membership, make_node
 from tests.fakes.machine import FakeConnector, FakeMachine
@@ -36,7 +39,7 @@ class Swarm:
         self.nodes = {"id1": make_node(1, "manager")}
         self.members = {1: make_membership(1, ControlAvailable=True)}
         self.machines = {number: Server(self, number) for number in (1, 2, 3)}
-        self.never_ready, self.never_voter = set(), set()
+        self.never_ready, self.never_voter, self.busy = set(), set(), set()
         self.change_count, self.kill_at = 0, None
 
     def change(self):
@@ -44,11 +47,11 @@ class Swarm:
             raise Killed
         self.change_count += 1
 
-    def add(self):
+    def add(self, *numbers):
         args = argparse.Namespace(
             package=[], role=None, open_firewall=False, dry_run=False, yes=True, timeout=0.01
         )
-        addresses = {parse_destination(f"root@node{number}"): "" for number in (2, 3)}
+        addresses = {parse_destination(f"root@node{number}"): "" for number in numbers or (2, 3)}
         add.add_nodes(args, self.machines[1].api, FakeConnector(*self.machines.values()), addresses)
 
     def list_specs(self):
@@ -75,8 +78,10 @@ class Daemon:
     def __init__(self, swarm, number):
         self.swarm, self.number = swarm, number
 
-    def get(self, path, kind, **_):
+    def get(self, path, kind, query=None, **_):
         swarm = self.swarm
+        if path == "/tasks":
+            return [{}] * len(swarm.busy & {*query["filters"]["node"]})
         members = [
             {"NodeID": id_, "IsVoter": id_ not in swarm.never_voter, "IsReachable": True}
             | {"IsLeader": id_ == "id1", "Version": "0.4.0"}
@@ -203,3 +208,47 @@ def test_fault_of_one_machine_keeps_all_unchanged():
         swarm.add()
 
     assert swarm.change_count == 0
+
+
+def change_node(swarm, node_id, **changes):
+    node = msgspec.to_builtins(swarm.nodes[node_id])
+    node |= {key: node[key] | fields for key, fields in changes.items()}
+    swarm.nodes[node_id] = msgspec.convert(node, Node)
+
+
+@pytest.mark.parametrize("state", ["ready", "down"])
+@pytest.mark.parametrize("evidence", ["record", "tasks"])
+def test_repeat_leaves_a_node_that_has_worked_and_that_the_user_has_paused(state, evidence):
+    swarm = Swarm()
+    swarm.never_voter = {"id3"}
+    with pytest.raises(SkepError, match="did not become a manager"):
+        swarm.add()
+    change_node(swarm, "id2", Spec={"Availability": "pause"}, Status={"State": state})
+    if evidence == "tasks":  # the client died just after the activation
+        set_joining(swarm.machines[2], "cluster")
+        swarm.busy = {"id2"}
+
+    with pytest.raises(SkepError):
+        swarm.add()
+
+    assert swarm.list_specs()["id2"] == ("worker", "pause")
+
+
+def test_worker_does_not_supply_the_package(monkeypatch):
+    swarm, asked = Swarm(), []
+    swarm.nodes["id2"], swarm.members[2] = make_node(2), make_membership(2)
+    change_node(swarm, "id2", Spec={"Labels": {"skep.ssh": "root@node2"}})
+    change_node(swarm, "id1", Spec={"Labels": {"skep.ssh": "root@node1"}})
+    swarm.machines[3].facts = make_facts(3)
+
+    def read_installation(machine):
+        asked.append(str(machine.destination))
+        return Installation()
+
+    monkeypatch.setattr(packages, "read_installation", read_installation)
+    monkeypatch.setattr(packages, "find_clone", lambda: None)
+
+    with pytest.raises(SkepError, match="there is no package"):
+        swarm.add(3)
+
+    assert asked == ["root@node1"]
