@@ -19,7 +19,7 @@ MAX_IMAGE_VOLUMES: Final = 32
 """The maximum number of image-declared volumes that are preserved per slot."""
 
 # Not kept across tasks: many images declare these as volumes only to make them writable.
-_SCRATCH_DIRECTORIES: Final = frozenset(
+SCRATCH_DIRECTORIES: Final = frozenset(
     {"/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm"}  # noqa: S108 - in the container
 )
 _SUFFIX: Final = re.compile(r"[A-Za-z0-9_]{0,24}-[0-9a-f]{8}")
@@ -46,7 +46,7 @@ def build_image_mounts(
     A path that needs an entitlement stays anonymous, so that admission control on the node
     checks it.
     """
-    excluded_targets = _SCRATCH_DIRECTORIES | {clean_target(mount.Target) for mount in mounts}
+    excluded_targets = SCRATCH_DIRECTORIES | {clean_target(mount.Target) for mount in mounts}
     targets = sorted({*map(clean_target, image_volumes)} - excluded_targets)
     return [
         Mount(

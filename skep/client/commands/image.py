@@ -19,6 +19,7 @@ from skep.api.types.image_cleanup import (
 from skep.client.command import Command
 from skep.client.commands.top_format import format_bytes
 from skep.client.connection.api_client import connect
+from skep.client.core.names import join_names
 from skep.client.filters import add_filter_flag, group_filters
 from skep.client.output.formats import add_format_flags, format_table, print_listing
 from skep.client.output.terminal import print_lines
@@ -59,7 +60,7 @@ def _list(args: argparse.Namespace) -> None:
 
 
 def _format_row(image: ClusterImage) -> tuple[str, ...]:
-    name = join_names([image.Name, *image.Tags[1:]]) if image.Name else "<none>"
+    name = format_names([image.Name, *image.Tags[1:]]) if image.Name else "<none>"
     needs = [*image.Services, *(f"rollback of {service}" for service in image.Rollbacks)]
     if image.Containers and not image.Services:
         needs.append(_count(image.Containers, "container"))
@@ -68,16 +69,15 @@ def _format_row(image: ClusterImage) -> tuple[str, ...]:
         short_id(image.Digest),
         format_bytes(image.Size),
         image.Source,
-        join_names(image.Nodes),
-        join_names(image.UserNodes),
-        join_names(needs),
+        format_names(image.Nodes),
+        format_names(image.UserNodes),
+        format_names(needs),
     )
 
 
-def join_names(names: Sequence[str]) -> str:
+def format_names(names: Sequence[str]) -> str:
     """Join the first few names for a table's cell, and count the others."""
-    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
-    return ", ".join(names[:_MAX_NAMES]) + more or "-"
+    return join_names(names, _MAX_NAMES) or "-"
 
 
 def _count(number: int, noun: str) -> str:

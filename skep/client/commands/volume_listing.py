@@ -21,13 +21,13 @@ from skep.api.types.volume_listing import (
     VolumeListing,
 )
 from skep.client.command import Command
-from skep.client.commands.image import describe_failures, join_names
+from skep.client.commands.image import describe_failures, format_names
 from skep.client.commands.top_format import format_bytes
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.core.listing_rows import format_age
 from skep.client.filters import add_filter_flag, group_filters
 from skep.client.output.formats import add_format_flags, format_table, print_listing
-from skep.client.output.terminal import print_error, print_lines, print_warning
+from skep.client.output.terminal import ask, print_lines, print_warning
 
 _HEADINGS = ("NAME", "SIZE", "SERVICES", "HOME", "COPIES", "LAST BACKUP")
 _PRUNE_HEADINGS = ("NODE", "COPY", "SIZE", "KEPT", "STATE")
@@ -59,14 +59,21 @@ def _list(args: argparse.Namespace) -> None:
 
 def _format_row(volume: ListedVolume) -> tuple[str, ...]:
     if not volume.Home:
-        home = f"none (on {join_names(volume.Nodes)})" if volume.Nodes else "none"
+        home = f"none (on {format_names(volume.Nodes)})" if volume.Nodes else "none"
     else:
         home = volume.Home if volume.Nodes else f"{volume.Home} (missing)"
     backup = format_age(volume.LastBackup, time.time_ns()) if volume.LastBackup else "never"
     if volume.BackupProblem:
         backup += f" ({volume.BackupProblem.removeprefix('backup-')})"
-    copies = join_names([*map(_format_copy, volume.Copies)])
-    return volume.Name, _format_size(volume.Size), join_names(volume.Services), home, copies, backup
+    copies = format_names([*map(_format_copy, volume.Copies)])
+    return (
+        volume.Name,
+        _format_size(volume.Size),
+        format_names(volume.Services),
+        home,
+        copies,
+        backup,
+    )
 
 
 def _format_copy(copy: ListedCopy) -> str:
@@ -132,8 +139,7 @@ def _prune_after_asking(api: ApiClient, request: CopyPruneRequest) -> list[Prune
     if not removable:
         return planned
     print_lines(format_table([_PRUNE_HEADINGS, *map(_format_outcome, planned)]), sys.stderr)
-    print_error(f"Delete {_count_copies(removable)} for good? [y/N]")
-    if sys.stdin is None or sys.stdin.readline().strip().lower() not in ("y", "yes"):
+    if not ask(f"Delete {_count_copies(removable)} for good?"):
         raise InvalidArgument("nothing was deleted: answer with y, or use --yes")
     spared = [copy for copy in planned if copy.Outcome is CopyOutcome.SPARED]
     confirmed = replace(request, IDs=[copy.ID for copy in removable])

@@ -14,10 +14,9 @@ from skep.api.types.wireguard_status import WireGuardNodeStatus, WireGuardStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.exit_codes import ExitCode
-from skep.client.machines.plan import ask, can_ask
 from skep.client.output.formats import add_format_flags, format_table, print_object
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_lines, print_warning, print_warnings
+from skep.client.output.terminal import ask, can_ask, print_lines, print_warning, print_warnings
 from skep.client.times import format_age_s
 from skep.client.waiting import add_detach_flag, add_timeout_flag, wait
 

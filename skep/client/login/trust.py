@@ -7,7 +7,6 @@ A manager with its own certificate offers no CA, and is verified by a known CA o
 
 from __future__ import annotations
 
-import sys
 from contextlib import suppress
 from pathlib import Path
 
@@ -26,7 +25,7 @@ from skep.client.connection.pinning import (
 from skep.client.connection.token import WORKER_CA_HEADER
 from skep.client.connection.transport import UnverifiedServer
 from skep.client.core.endpoint import Endpoint, TlsFiles
-from skep.client.output.terminal import print_error
+from skep.client.output.terminal import ask, can_ask, print_error
 
 
 class KnownTrust(Struct, frozen=True, kw_only=True):
@@ -98,12 +97,10 @@ def confirm_ca(endpoint: Endpoint, ca: ClusterCa) -> None:
         f"{endpoint} has an unknown CA, with the fingerprint\n  {ca.fingerprint}\n"
         "Compare it with the one that `skep cluster tls --status` shows on a manager"
     )
-    if not sys.stdin.isatty():
+    if not can_ask():
         raise SkepError(f"{notice}, and give that with --ca-fingerprint.")
     print_error(f"{notice}.")
-    sys.stderr.write("Trust this CA? [y/N] ")
-    sys.stderr.flush()
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+    if not ask("Trust this CA?"):
         raise SkepError("the CA is not trusted, so no credential was sent")
 
 

@@ -60,6 +60,15 @@ systemd-run --quiet --wait --collect --description='Installation of packages for
 rm -rf "$work"
 exit $code
 """
+_LIST_PACKAGES: Final = r"""
+dpkg-query -W -f '${db:Status-Status} ${Package}\n' |
+    awk '$1 != "not-installed" && $1 != "config-files" { print $2 }'
+"""
+
+
+def list_packages(machine: Machine) -> set[str]:
+    """Return the packages that are at least partly installed."""
+    return set(machine.run(_LIST_PACKAGES).stdout.split())
 
 
 def run_detached(machine: Machine, script: str, *arguments: str) -> str:

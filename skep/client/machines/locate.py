@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from msgspec import Struct
 
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.labels.table.cluster import SSH_DESTINATION
 from skep.api.types.nodes import Node
 from skep.api.types.swarm import SwarmInfo
-from skep.client.connection.api_client import ApiClient
+from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.machines.connections import Connector
 from skep.client.machines.core.destination import Destination, parse_destination
 from skep.client.machines.machine import Machine
@@ -61,3 +63,12 @@ def open_node(connector: Connector, node: Node, destination: Destination | None 
             f"the destination, and the node's label {SSH_DESTINATION}"
         )
     return machine
+
+
+def set_destination(api: ApiClient, node_id: str, destination: str, **fields: str) -> None:
+    """Set a node's ssh destination and fields of its spec, unless it has them."""
+    node = api.get(api_path("nodes", node_id), dict[str, Any])
+    labels = {**(node["Spec"].get("Labels") or {}), SSH_DESTINATION.name: destination}
+    if (spec := {**node["Spec"], **fields, "Labels": labels}) != node["Spec"]:
+        query = {"version": node["Version"]["Index"]}
+        api.call("POST", api_path("nodes", node_id, "update"), query=query, body=spec)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from collections.abc import Mapping, Sequence
 
 from skep.api.errors import InvalidArgument
-from skep.client.output.terminal import colored, print_lines
+from skep.client.output.terminal import ask, can_ask, colored, print_lines
 
 
 def add_plan_flags(parser: argparse.ArgumentParser) -> None:
@@ -34,18 +33,6 @@ def confirm_plan(args: argparse.Namespace, question: str = "Continue?") -> bool:
     if not args.yes and not ask(question):
         raise InvalidArgument("nothing was changed")
     return True
-
-
-def can_ask() -> bool:
-    """Return whether a user can answer a question."""
-    return sys.stdin is not None and sys.stdin.isatty()
-
-
-def ask(question: str) -> bool:
-    """Ask a question whose default answer is no."""
-    sys.stderr.write(f"{question} [y/N] ")
-    sys.stderr.flush()
-    return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 def print_step(name: object, text: str) -> None:

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 
 from skep.api.data_root import DEFAULT_DATA_ROOT, OWN_ENTRIES
 from skep.api.errors import Conflict
-from skep.client.machines.apt import run_detached
+from skep.client.core.names import join_names
+from skep.client.machines.apt import list_packages, run_detached
 from skep.client.machines.core.local_data import assess_data, list_running_containers
 from skep.client.machines.core.record import FILE_SIGNATURE, Departure, Record
-from skep.client.machines.core.removal_state import MachineState, join_names
+from skep.client.machines.core.removal_state import MachineState
 from skep.client.machines.firewall import remove_rules
 from skep.client.machines.local_data import read_local_data
 from skep.client.machines.machine import Machine
@@ -79,7 +80,6 @@ fi
 """
 # The lock of `apt.py`, and the folders of its runs that have lost their connection.
 _REMOVE_APT_FILES: Final = "rm -rf /run/skep-install.*"
-_LIST_PACKAGES: Final = r"dpkg-query -W -f '${db:Status-Status} ${Package}\n'"
 # The disk is checked once more, since the daemon's last answer may be old. `engine.db` goes last,
 # as it marks the directory as Skep's: beside the user's files, a later daemon needs an empty one.
 # Prints the reasons if the directory stays.
@@ -174,17 +174,12 @@ def _purge_other_packages(machine: Machine, state: MachineState) -> list[str]:
     record = state.record
     names = set(record.packages)
     if record.former_packages:  # an installation was interrupted
-        names |= _list_packages(machine) - {*record.former_packages}
+        names |= list_packages(machine) - {*record.former_packages}
     if not (names := names - {"skep"}):
         return []
     run_detached(machine, _PURGE_OTHERS, *sorted(names))
-    kept = sorted(names & _list_packages(machine))
+    kept = sorted(names & list_packages(machine))
     return [f"kept the packages that are still wanted: {join_names(kept)}"] if kept else []
-
-
-def _list_packages(machine: Machine) -> set[str]:
-    rows = map(str.split, machine.run(_LIST_PACKAGES).stdout.splitlines())
-    return {name for status, name in rows if status not in ("not-installed", "config-files")}
 
 
 def _delete_data(machine: Machine, departure: Departure, *, is_forced: bool) -> list[str]:

@@ -83,6 +83,18 @@ def print_error(text: str) -> None:
     print_lines(text.split("\n"), sys.stderr)
 
 
+def can_ask() -> bool:
+    """Return whether a user can answer a question."""
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
+def ask(question: str) -> bool:
+    """Ask a question on the standard error. The default answer is no."""
+    sys.stderr.write(f"{escape(question)} [y/N] ")
+    sys.stderr.flush()
+    return sys.stdin is not None and sys.stdin.readline().strip().lower() in ("y", "yes")
+
+
 def _has_colors(stream: TextIO) -> bool:
     return is_terminal(stream) and not os.environ.get("NO_COLOR")
 

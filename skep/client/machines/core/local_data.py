@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct, UnsetType
 from msgspec.structs import replace
 
+from skep.api.anonymous_volumes import SCRATCH_DIRECTORIES
 from skep.api.types.containers import ContainerSummary
 from skep.api.types.image_cleanup import ClusterImage, StoredImage
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
@@ -17,7 +18,6 @@ from skep.client.machines.core.record import Departure
 
 _TASK_LABEL: Final = "com.docker.swarm.task.id"
 _ANONYMOUS_LABEL: Final = "com.docker.volume.anonymous"
-_SCRATCH_FOLDERS: Final = ("/tmp", "/run")  # noqa: S108 - inside a container
 
 
 class LocalData(Struct, frozen=True, kw_only=True):
@@ -53,7 +53,7 @@ def describe_live_task_volumes(data: LocalData) -> list[str]:
     return [
         f"{target} of {_get_name(container)}"
         for container, target, volume in _iter_task_volumes(data)
-        if container.State == "running" and target not in _SCRATCH_FOLDERS
+        if container.State == "running" and target not in SCRATCH_DIRECTORIES
         if isinstance(volume.UsageData, UnsetType) or volume.UsageData.Size != 0
     ]
 

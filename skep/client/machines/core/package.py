@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from skep.api.errors import InvalidArgument
 
+SYSTEMS: Final = ("debian12", "debian13", "ubuntu24.04")
 REVISION_FIELD: Final = "Skep-Revision"
 _DEBIAN_VERSION: Final = re.compile(r"(\d{1,6}(?:\.\d{1,6}){2})~([a-z]+[0-9.]+)")
 _FILE_NAME: Final = re.compile(r"skep_([^_]+)_([a-z0-9]+)\.deb")

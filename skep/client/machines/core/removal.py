@@ -14,6 +14,7 @@ from msgspec import Struct
 from skep.api.types.claims import ClaimState, ClaimStatus
 from skep.api.types.image_cleanup import ClusterImage
 from skep.api.types.nodes import DrainStatus, Node, NodeRole, NodeState
+from skep.client.core.names import join_names
 from skep.client.machines.core.local_data import (
     describe_live_task_volumes,
     list_running_containers,
@@ -25,7 +26,6 @@ from skep.client.machines.core.removal_state import (
     Target,
     is_manager,
     is_reachable_manager,
-    join_names,
     list_remaining_claims,
 )
 from skep.client.machines.core.removal_steps import format_heading, list_steps

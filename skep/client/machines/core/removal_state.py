@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from msgspec import Struct
 
@@ -15,8 +14,6 @@ from skep.client.machines.core.local_data import (
     LocalData,
 )
 from skep.client.machines.core.record import EMPTY_RECORD, Departure, Record
-
-_MAX_NAMED: Final = 10
 
 
 class RemovalOptions(Struct, frozen=True, kw_only=True):
@@ -97,9 +94,3 @@ def list_remaining_claims(cluster: ClusterState, node_ids: set[str]) -> list[Cla
     """Return the claims on these nodes that no move takes along."""
     moved = {volume for move in cluster.moves for volume in move.Volumes}
     return [c for c in cluster.claims if c.NodeID in node_ids and moved.isdisjoint(c.Volumes)]
-
-
-def join_names(names: Sequence[str]) -> str:
-    """Join the first names, and count the others."""
-    others = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
-    return ", ".join(names[:_MAX_NAMED]) + others

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from skep.api.data_root import DEFAULT_DATA_ROOT
+from skep.client.core.names import join_names
 from skep.client.machines.core.local_data import (
     assess_data,
 )
@@ -14,7 +15,6 @@ from skep.client.machines.core.removal_state import (
     RemovalOptions,
     Target,
     is_manager,
-    join_names,
 )
 
 

@@ -6,10 +6,10 @@ import argparse
 from collections.abc import Callable, Mapping, Sequence
 
 from skep.api.errors import Conflict
-from skep.client.machines.plan import ask, can_ask, confirm_plan, print_plan
+from skep.client.machines.plan import confirm_plan, print_plan
 from skep.client.machines.setup.core.plan import Plan
 from skep.client.machines.setup.core.steps import describe_rules, describe_unopened
-from skep.client.output.terminal import print_warnings
+from skep.client.output.terminal import ask, can_ask, print_warnings
 
 Steps = Mapping[str, Sequence[str]]
 

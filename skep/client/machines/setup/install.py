@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError, Unavailable
-from skep.client.machines.apt import install_from_distribution
+from skep.client.machines.apt import install_from_distribution, list_packages
 from skep.client.machines.core.record import Record
 from skep.client.machines.machine import Machine, ScriptFailed
 from skep.client.machines.package_files import Package
@@ -19,10 +19,6 @@ from skep.client.machines.setup.core.hosts import Cluster, Host
 from skep.client.machines.setup.core.steps import list_extra_packages
 
 _START_TIMEOUT_S: Final = 300.0
-_LIST_PACKAGES: Final = r"""
-dpkg-query -W -f '${db:Status-Status} ${Package}\n' |
-    awk '$1 != "not-installed" && $1 != "config-files" { print $2 }'
-"""
 _START_SERVICE: Final = """
 systemctl enable -q --now skep.service && exit
 journalctl -q --no-pager -o cat -n 10 -u skep.service >&2
@@ -36,7 +32,7 @@ def install_skep(machine: Machine, cluster: Cluster, host: Host, package: Packag
     extras = list_extra_packages(cluster, host.facts)
     if package is not None or extras:
         print_step(host.name, "installing packages")
-        before = host.record.former_packages or _list_packages(machine)
+        before = host.record.former_packages or tuple(sorted(list_packages(machine)))
         update_record(machine, lambda old: replace(old, former_packages=before))
         if package is not None and not machine.run("getent group docker", check=False).stdout:
             update_record(machine, lambda old: replace(old, has_new_group=True))
@@ -58,12 +54,8 @@ def install_skep(machine: Machine, cluster: Cluster, host: Host, package: Packag
         machine.run(_START_SERVICE, timeout_s=_START_TIMEOUT_S)
 
 
-def _list_packages(machine: Machine) -> tuple[str, ...]:
-    return tuple(machine.run(_LIST_PACKAGES).stdout.split())
-
-
 def _record_new_packages(machine: Machine) -> None:
-    present = set(_list_packages(machine))
+    present = list_packages(machine)
 
     def change(old: Record) -> Record:
         added = present - set(old.former_packages or present)

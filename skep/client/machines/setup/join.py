@@ -17,6 +17,7 @@ from skep.api.errors import SkepError, Unavailable
 from skep.api.types.nodes import Node, NodeAvailability
 from skep.api.types.swarm import Swarm, SwarmJoinRequest
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.machines.conditions import TimedOut
 from skep.client.machines.locate import fetch_membership
 from skep.client.machines.machine import Machine
 from skep.client.machines.package_files import Package
@@ -26,7 +27,7 @@ from skep.client.machines.setup.core.addresses import build_address_flags
 from skep.client.machines.setup.core.hosts import Cluster, Host
 from skep.client.machines.setup.core.plan import Placement
 from skep.client.machines.setup.install import install_skep, set_joining
-from skep.client.machines.setup.nodes import NotReady, update_node, wait_for_node
+from skep.client.machines.setup.nodes import update_node, wait_for_node
 
 _JOIN_TIMEOUT_S: Final = 300.0
 
@@ -53,7 +54,7 @@ def join_cluster(
         update_node(api, node_id, host.name)
         wait_for_node(api, cluster, machine, node_id, timeout_s)
     except SkepError as error:
-        reason = error.message if isinstance(error, NotReady) else f"{host.name}: {error.message}"
+        reason = error.message if isinstance(error, TimedOut) else f"{host.name}: {error.message}"
         raise SkepError(f"{reason}\n  {_undo_join(api, machine)}") from error
     update_node(api, node_id, host.name, Availability=NodeAvailability.ACTIVE)
     update_record(machine, lambda old: replace(old, was_activated=True))

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
-from skep.api.errors import SkepError, Unavailable
-from skep.api.labels.table.cluster import SSH_DESTINATION
+from skep.api.errors import SkepError
 from skep.api.types.nodes import Node, NodeRole
 from skep.api.types.wireguard_status import WireGuardStatus
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.node import fetch_node_problems
+from skep.client.machines.conditions import wait_until
+from skep.client.machines.locate import set_destination
 from skep.client.machines.machine import Machine
 from skep.client.machines.plan import print_step
 from skep.client.machines.setup.core.hosts import Cluster
@@ -22,50 +22,15 @@ from skep.client.machines.setup.core.readiness import (
     explain_wireguard,
 )
 from skep.client.output.terminal import print_error
-from skep.client.waiting import is_transient
 
-_POLL_S: Final = 0.5
-_QUIET_S: Final = 5.0
 _UPDATE_TIMEOUT_S: Final = 60.0
-
-
-class NotReady(Unavailable):
-    """A node did not reach a state in time, and the cluster has said why."""
-
-
-def wait_until(name: str, explain: Callable[[], str], timeout_s: float) -> None:
-    """Wait until `explain` gives no more reason to wait.
-
-    Errors:  NotReady; the error of the last attempt, if that one failed.
-    """
-    started_s, shown = time.monotonic(), ""
-    while True:
-        elapsed_s = time.monotonic() - started_s
-        try:
-            if not (reason := explain()):
-                return
-        except SkepError as error:
-            is_retryable = is_transient(error) or "out of sequence" in error.message
-            if elapsed_s >= timeout_s or not is_retryable:
-                raise
-            reason = error.message
-        if elapsed_s >= timeout_s:
-            raise NotReady(f"{name}: after {timeout_s:g} s, {reason}")
-        if elapsed_s >= _QUIET_S and reason != shown:
-            print_step(name, f"waiting, because {reason}")
-            shown = reason
-        time.sleep(_POLL_S)
 
 
 def update_node(api: ApiClient, node_id: str, name: str, **fields: str) -> None:
     """Set fields of a node's spec, and its ssh destination `name`, unless it has them."""
 
     def attempt() -> str:
-        node = api.get(api_path("nodes", node_id), dict[str, Any])
-        labels = {**(node["Spec"].get("Labels") or {}), SSH_DESTINATION.name: name}
-        if (spec := {**node["Spec"], **fields, "Labels": labels}) != node["Spec"]:
-            query = {"version": node["Version"]["Index"]}
-            api.call("POST", api_path("nodes", node_id, "update"), query=query, body=spec)
+        set_destination(api, node_id, name, **fields)
         return ""
 
     wait_until(name, attempt, _UPDATE_TIMEOUT_S)

@@ -13,6 +13,7 @@ from skep.api.types.services import Service, UpdateState
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import Task
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.machines.locate import set_destination
 from skep.client.machines.upgrade.core.claim import Spec
 from skep.client.machines.upgrade.core.cluster import Cluster, RaftStatus
 from skep.client.waiting import is_transient
@@ -82,16 +83,9 @@ class Managers:
         response = self.call(lambda api: api.get("/swarm/unlockkey", dict[str, Any]))
         return response.get("UnlockKey") or ""
 
-    def add_node_label(self, node_id: str, key: str, value: str) -> None:
-        """Set a label of a node."""
-
-        def update(api: ApiClient) -> None:
-            node = api.get(api_path("nodes", node_id), dict[str, Any])
-            spec = {**node["Spec"], "Labels": {**(node["Spec"].get("Labels") or {}), key: value}}
-            query = {"version": node["Version"]["Index"]}
-            api.call("POST", api_path("nodes", node_id, "update"), query=query, body=spec)
-
-        self.call(update)
+    def set_destination(self, node_id: str, destination: str) -> None:
+        """Set the label with a node's ssh destination."""
+        self.call(lambda api: set_destination(api, node_id, destination))
 
 
 def _update_spec(api: ApiClient, change: Callable[[Spec], Spec]) -> None:

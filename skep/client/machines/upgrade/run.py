@@ -7,11 +7,12 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.labels.table.cluster import SSH_DESTINATION
 from skep.api.types.nodes import Node
+from skep.client.machines.conditions import QUIET_S, TimedOut, wait_until
 from skep.client.machines.core.package import Build
 from skep.client.machines.machine import ScriptFailed
 from skep.client.machines.package_install import Superseded, install_package, reserve_installation
@@ -22,12 +23,8 @@ from skep.client.machines.upgrade.core import order
 from skep.client.machines.upgrade.core.cluster import get_name, list_aliases
 from skep.client.machines.upgrade.prepare import Host, Plan
 from skep.client.output.terminal import print_warning
-from skep.client.waiting import is_transient
 
 T = TypeVar("T")
-
-_POLL_S: Final = 1.0
-_QUIET_S: Final = 10.0
 
 
 class Halted(Conflict):
@@ -61,9 +58,9 @@ class Upgrade:
                 self._upgrade_node(self._fleet.hosts[node.ID])
                 pending.remove(node.ID)
             self._wait("the cluster", self._list_faults)
-        except _TimedOut as error:
+        except TimedOut as error:
             self._release()
-            raise Halted(f"the upgrade has stopped between two nodes: {error.message}") from error
+            raise Halted(f"the upgrade has stopped between two nodes: {error.reason}") from error
         self._release()
 
     def save_destinations(self) -> None:
@@ -72,7 +69,7 @@ class Upgrade:
         def add_label(host: Host) -> Sequence[str]:
             destination = str(host.machine.destination)
             try:
-                self._managers.add_node_label(host.node.ID, SSH_DESTINATION.name, destination)
+                self._managers.set_destination(host.node.ID, destination)
             except SkepError as error:  # the managers refuse it until they have switched schemas
                 return [error.message]
             return ()
@@ -80,8 +77,8 @@ class Upgrade:
         try:
             for host in self._fleet.hosts.values():
                 if SSH_DESTINATION.name not in host.node.Spec.Labels:
-                    self._wait(get_name(host.node), partial(add_label, host), _QUIET_S)
-        except _TimedOut as error:
+                    self._wait(get_name(host.node), partial(add_label, host), QUIET_S)
+        except TimedOut as error:
             print_warning(f"the nodes did not get the label {SSH_DESTINATION}: {error.message}")
 
     def _wait_for_next_node(self, pending: set[str]) -> Node | None:
@@ -112,10 +109,11 @@ class Upgrade:
                 output = self._install(host)
             self._wait(name, partial(self._list_reasons_not_back, host, target))
             lost = self._retry(name, partial(self._list_lost_containers, host))
-        except (_TimedOut, ScriptFailed) as error:
+        except (TimedOut, ScriptFailed) as error:
             self._update_claim(claims.restore_heartbeat)
             details = [*_list_notices(output), *steps.read_log(host.machine)]
-            raise Halted(_describe_failure(host, error.message, details)) from error
+            reason = error.reason if isinstance(error, TimedOut) else error.message
+            raise Halted(_describe_failure(host, reason, details)) from error
         steps.delete_state(host.machine)
         if lost:
             self._release()
@@ -189,10 +187,10 @@ class Upgrade:
 
         try:
             self._retry("the cluster", partial(self._managers.update_spec, change_own_claim))
-        except _TimedOut as error:
+        except TimedOut as error:
             print_warning(
                 f"the cluster keeps the long heartbeat period until this command is run again: "
-                f"{error.message}"
+                f"{error.reason}"
             )
 
     def _retry(self, name: str, step: Callable[[], T]) -> T:
@@ -209,28 +207,9 @@ class Upgrade:
     def _wait(
         self, name: str, list_reasons: Callable[[], Sequence[str]], timeout_s: float | None = None
     ) -> None:
-        """Wait until no reason is left, and show the reasons of a long wait. Errors: _TimedOut."""
-        started_s, shown, timeout_s = self._now_s(), "", timeout_s or self._timeout_s
-        while True:
-            try:
-                reason = "; ".join(list_reasons())
-            except SkepError as error:
-                if isinstance(error, ScriptFailed) or not is_transient(error):
-                    raise
-                reason = error.message
-            if not reason:
-                return
-            elapsed_s = self._now_s() - started_s
-            if elapsed_s >= timeout_s:
-                raise _TimedOut(f"after {timeout_s:g} s, {reason}")
-            if elapsed_s >= _QUIET_S and reason != shown:
-                print_step(name, f"waiting: {reason}")
-                shown = reason
-            self._sleep(_POLL_S)
-
-
-class _TimedOut(SkepError):
-    """A condition did not come true in time."""
+        """Wait until no reason is left, and show the reasons of a long wait. Errors: TimedOut."""
+        timeout_s = timeout_s or self._timeout_s
+        wait_until(name, lambda: "; ".join(list_reasons()), timeout_s, self._now_s, self._sleep)
 
 
 def _list_notices(output: str) -> list[str]:

@@ -7,9 +7,9 @@ from typing import Final
 
 from skep.api.types.nodes import NodeRole
 from skep.client.machines.core.facts import Facts
+from skep.client.machines.core.package import SYSTEMS
 from skep.client.machines.setup.core.hosts import GATEWAY_PORTS, PEER_PORT, Cluster, Host
 
-SYSTEMS: Final = ("debian12", "debian13", "ubuntu24.04")
 ARCHITECTURES: Final = ("amd64", "arm64")
 _KERNEL_MODULES: Final = ("overlay", "veth", "bridge", "nf_tables", "vxlan")
 _MIN_FREE_BYTES: Final = 1 << 30

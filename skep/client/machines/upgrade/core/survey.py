@@ -10,10 +10,9 @@ from msgspec.structs import replace
 
 from skep.api.types.nodes import Node
 from skep.client.machines.core.destination import Destination, parse_destination
-from skep.client.machines.core.package import Build, Platform, parse_version
+from skep.client.machines.core.package import SYSTEMS, Build, Platform, parse_version
 from skep.client.machines.upgrade.core.order import Daemon
 
-_SYSTEMS: Final = ("debian12", "debian13", "ubuntu24.04")
 _DEFAULT_FLAGS: Final = (
     (),
     ("--host", "unix:///run/skep.sock"),
@@ -95,7 +94,7 @@ def find_downgrade(version: str, target: str) -> str | None:
 
 def find_install_obstacle(survey: Survey) -> str | None:
     """Return why the package cannot replace a node's daemon without harm."""
-    if survey.platform.system not in _SYSTEMS or not survey.has_systemd:
+    if survey.platform.system not in SYSTEMS or not survey.has_systemd:
         return (
             f"Skep's package is for Debian 12, 13 and Ubuntu 24.04 with systemd, and it has "
             f"{survey.platform.system}{'' if survey.has_systemd else ' without systemd'}: "

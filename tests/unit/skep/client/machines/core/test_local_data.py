@@ -86,7 +86,7 @@ def test_copy_on_another_leaving_node_is_no_proof():
 
 
 def test_unnamed_volume_of_a_task_matters_unless_it_is_empty_or_scratch():
-    targets = {"full": "/data", "empty": "/cache", "scratch": "/tmp"}
+    targets = {"full": "/data", "empty": "/cache", "scratch": "/var/run"}
     mounts = [MountPoint(Name=name, Destination=target) for name, target in targets.items()]
     volumes = [Volume(Name=name, Labels=UNNAMED) for name in ("full", "scratch")]
     volumes.append(Volume(Name="empty", Labels=UNNAMED, UsageData=VolumeUsage(Size=0, RefCount=1)))

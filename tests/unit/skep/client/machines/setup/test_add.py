@@ -13,11 +13,11 @@ from skep.api.types.nodes import Node
 from skep.api.types.swarm import PeerNode, SwarmInfo
 from skep.client.connection.api_client import ErrorResponse
 from skep.client.core.endpoint import Endpoint
-from skep.client.machines import packages
+from skep.client.machines import conditions, packages
 from skep.client.machines.core.destination import parse_destination
 from skep.client.machines.package_install import Installation
 from skep.client.machines.record import read_record
-from skep.client.machines.setup import add, nodes, survey
+from skep.client.machines.setup import add, survey
 from skep.client.machines.setup.core.paths import Probes
 from skep.client.machines.setup.install import set_joining
 from skep.process.times import to_api_time
@@ -133,7 +133,7 @@ class Daemon:
 def open_network(monkeypatch):
     monkeypatch.setattr(survey, "read_facts", lambda machine: machine.facts)
     monkeypatch.setattr(add, "probe_paths", lambda *_: Probes())
-    monkeypatch.setattr(nodes, "_POLL_S", 0)
+    monkeypatch.setattr(conditions, "_POLL_S", 0)
 
 
 _THREE_MANAGERS = {f"id{number}": ("manager", "active") for number in (1, 2, 3)}
