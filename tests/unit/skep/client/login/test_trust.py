@@ -24,6 +24,9 @@ from skep.pki.keys import key_to_pem, new_key
 OURS, OTHER = create_authorities(time.time_ns()), create_authorities(time.time_ns())
 OLD_TOKEN = "skep_once_" + "0" * 64
 TOKEN = f"{OLD_TOKEN}_{OURS.fingerprint}"
+by_token_or_flag = pytest.mark.parametrize(
+    ("token", "fingerprint"), [(TOKEN, ""), ("", OURS.fingerprint)], ids=["token", "flag"]
+)
 
 
 class Terminal(io.StringIO):
@@ -69,14 +72,14 @@ def write_ca(tmp_path, pem):
     return tmp_path / "ca.pem"
 
 
-@pytest.mark.parametrize(("token", "fingerprint"), [(TOKEN, ""), ("", OURS.fingerprint)])
+@by_token_or_flag
 def test_fingerprint_pins_the_ca(token, fingerprint):
     ca = OURS.managers.certificate
 
     assert verify(OURS.managers, ca, token, fingerprint=fingerprint) == ca
 
 
-@pytest.mark.parametrize(("token", "fingerprint"), [(TOKEN, ""), ("", OURS.fingerprint)])
+@by_token_or_flag
 @pytest.mark.parametrize(
     "offered",
     [
