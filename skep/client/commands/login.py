@@ -30,6 +30,7 @@ from skep.client.core.endpoint import Endpoint
 from skep.client.docker_config import DEFAULT_CONTEXT, get_config_dir
 from skep.client.login.contexts import LoginContext, LoginRecord
 from skep.client.login.keys import create_key_and_request
+from skep.client.login.move import move_login
 from skep.client.login.trust import KnownTrust, approve, connect_to_manager
 from skep.client.login.workers import (
     derive_context_name,
@@ -88,13 +89,31 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="SHA256",
         help="the fingerprint that `skep cluster tls` prints (default: the one in the token)",
     )
+    parser.add_argument(
+        "--move",
+        metavar="ADDRESS",
+        help="point a valid login at another manager of its cluster, without a new token",
+    )
     parser.add_argument("--use", action="store_true", help="make the context the current one")
     parser.add_argument(
         "--force", action="store_true", help="replace another context with the same name"
     )
 
 
+def _move(args: argparse.Namespace) -> None:
+    if _has_login_flags(args) or args.worker or args.force:
+        raise UsageError("--move keeps the login as it is: add only --context or --use")
+    context, login = _find_login(args, "name the login with --context")
+    login = move_login(get_config_dir(args), context, login, parse_tls_address(args.move))
+    if args.use:
+        context.make_current()
+    print_lines(_describe_login(args, context, login))
+
+
 def _log_in(args: argparse.Namespace) -> None:
+    if args.move is not None:
+        _move(args)
+        return
     context, endpoint, previous = _choose_target(args)
     config_dir = get_config_dir(args)
     workers = name_workers(config_dir, context, args.worker, may_replace=args.force)
@@ -129,10 +148,13 @@ def _write_login(
 
 def _only_adds_workers(args: argparse.Namespace, previous: LoginRecord) -> bool:
     """Return whether the command only adds --worker contexts to a login that is still valid."""
+    return bool(args.worker) and not _has_login_flags(args) and previous.Expires > time.time()
+
+
+def _has_login_flags(args: argparse.Namespace) -> bool:
     has_auth_flags = args.token_stdin or args.flow or args.id_token_file or args.provider
-    has_login_flags = has_auth_flags or args.address or args.host or args.ttl or args.tlscacert
-    has_login_flags = has_login_flags or args.ca_fingerprint
-    return bool(args.worker) and not has_login_flags and previous.Expires > time.time()
+    has_trust_flags = args.tlscacert or args.ca_fingerprint
+    return bool(has_auth_flags or has_trust_flags or args.address or args.host or args.ttl)
 
 
 def _remove_worker_contexts(args: argparse.Namespace, login: LoginContext) -> None:
@@ -234,7 +256,7 @@ def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, Lo
     if context.exists() and not args.force:
         raise Conflict(
             f'the context "{name}" exists, and is no login at {endpoint}: choose another name '
-            "with --context, or replace it with --force"
+            "with --context, replace it with --force, or take a login there with --move"
         )
     return context, endpoint, LoginRecord()
 

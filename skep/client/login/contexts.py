@@ -92,10 +92,14 @@ class LoginContext:
         with self._translate_errors():
             return ca_file.read_bytes() if ca_file.exists() else None
 
+    def read_credentials(self) -> tuple[str, str]:
+        """Return the private key and the certificate."""
+        with self._translate_errors():
+            return (self.tls_dir / "key.pem").read_text(), (self.tls_dir / "cert.pem").read_text()
+
     def write_worker(self, login: LoginContext, host: str, ca: bytes | None) -> None:
         """Create or replace this context to point at `host`, with the certificate of `login`."""
-        with self._translate_errors():
-            key, certificate = ((login.tls_dir / n).read_text() for n in ("key.pem", "cert.pem"))
+        key, certificate = login.read_credentials()
         metadata = {
             "Description": f"Skep node of {login.name}",
             _WORKER_KEY: WorkerRecord(host, login.name),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import ssl
 import threading
 import time
 from contextlib import contextmanager
@@ -37,7 +38,7 @@ class Terminal(io.StringIO):
 
 
 @contextmanager
-def serve(signer, offered, name="127.0.0.1"):
+def serve(signer, offered, name="127.0.0.1", verify_mode=ssl.CERT_OPTIONAL):
     """Serve with a certificate of `signer`, and claim to have the CA `offered`."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -51,7 +52,9 @@ def serve(signer, offered, name="127.0.0.1"):
     certificate = sign_server_certificate(signer, key.public_key(), "n", [name], time.time_ns())
     tls.set_certificate(certificate.encode(), key_to_pem(key))
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.socket = tls.get_context().wrap_socket(server.socket, server_side=True)
+        context = tls.get_context()
+        context.verify_mode = verify_mode
+        server.socket = context.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
             yield Endpoint("tcp", "127.0.0.1", server.server_port)
