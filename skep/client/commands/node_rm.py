@@ -10,7 +10,7 @@ from http import HTTPStatus
 from msgspec.structs import replace
 
 from skep.api.errors import Conflict, SkepError
-from skep.api.types.nodes import DrainRequest, DrainStatus, Node, NodeRole
+from skep.api.types.nodes import DrainRequest, DrainStatus, Node, NodeRole, NodeState
 from skep.api.types.volume_operations import MoveRequest
 from skep.client.command import Command
 from skep.client.commands.node import start_drain, wait_for_drains
@@ -215,8 +215,9 @@ def _remove(
 
 def _delete(api: ApiClient, node_id: str, _progress: Progress) -> ExitCode:
     try:
-        # The managers may not have noticed yet that the node has left.
-        api.call("DELETE", api_path("nodes", node_id), query={"force": 1})
+        # The managers may not have noticed yet that the node has left. The audit log shows `force`.
+        is_down = api.get(api_path("nodes", node_id), Node).Status.State == NodeState.DOWN
+        api.call("DELETE", api_path("nodes", node_id), query={} if is_down else {"force": 1})
     except ErrorResponse as error:
         if error.http_status != HTTPStatus.NOT_FOUND:
             raise

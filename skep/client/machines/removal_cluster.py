@@ -7,10 +7,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from skep.api.labels.table.http import HTTP_HOST
 from skep.api.types.claims import ClaimStatus
 from skep.api.types.drain_plans import DrainPlan
 from skep.api.types.image_cleanup import ClusterImage, ClusterImageList
 from skep.api.types.nodes import Node
+from skep.api.types.services import Service
+from skep.api.types.swarm import Swarm
 from skep.api.types.volume_listing import CopyPruneRequest, PrunedCopy
 from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
@@ -26,7 +29,12 @@ def survey_cluster(
     api: ApiClient, nodes: Sequence[Node], targets: Sequence[Target]
 ) -> ClusterState:
     """Return the claims, and dry runs of the moves and the drain. Errors: SkepError."""
-    cluster = ClusterState(nodes=nodes, claims=fetch_claims(api))
+    cluster = ClusterState(
+        nodes=nodes,
+        claims=fetch_claims(api),
+        labels=api.get("/swarm", Swarm).Spec.Labels or {},
+        has_public_ports=any(map(_is_public, api.get("/services", list[Service]))),
+    )
     node_ids = list_drainable_ids(targets)
     if not node_ids or len(nodes) == 1:
         return cluster
@@ -40,6 +48,10 @@ def survey_cluster(
             raise
         return replace(cluster, drain=drain, move_error=error.message)
     return replace(cluster, drain=drain, moves=moves)
+
+
+def _is_public(service: Service) -> bool:
+    return HTTP_HOST.is_set(service.Spec.Labels) or bool(service.Endpoint.Ports)
 
 
 def list_drainable_ids(targets: Sequence[Target]) -> list[str]:

@@ -16,6 +16,7 @@ from skep.client.machines.apt import list_packages, run_detached
 from skep.client.machines.core.local_data import assess_data, list_running_containers
 from skep.client.machines.core.record import FILE_SIGNATURE, Departure, Record
 from skep.client.machines.core.removal_state import MachineState
+from skep.client.machines.core.removal_steps import describe_kept_root
 from skep.client.machines.firewall import remove_rules
 from skep.client.machines.local_data import read_local_data
 from skep.client.machines.machine import Machine
@@ -189,7 +190,7 @@ def _delete_data(machine: Machine, departure: Departure, *, is_forced: bool) -> 
     if machine.run('rmdir "$1" 2>/dev/null || [ ! -e "$1" ]', root, check=False).exit_code == 0:
         return []
     if departure.unique and not is_forced:
-        return [f"kept {root}, the only place of {join_names(departure.unique)}"]
+        return [f"kept {describe_kept_root(departure)}"]
     mode = "forced" if is_forced else "checked"
     arguments = root, mode, "\n".join(OWN_ENTRIES), *departure.spare_volumes
     reasons = machine.run(_DELETE_DATA, *arguments, timeout_s=_DELETE_TIMEOUT_S).stdout.splitlines()

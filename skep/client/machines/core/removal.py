@@ -11,9 +11,10 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
+from skep.api.labels.table.api_port import TLS
 from skep.api.types.claims import ClaimState, ClaimStatus
 from skep.api.types.image_cleanup import ClusterImage
-from skep.api.types.nodes import DrainStatus, Node, NodeRole, NodeState
+from skep.api.types.nodes import DrainStatus, Node, NodeRole, NodeState, has_engine
 from skep.client.core.names import join_names
 from skep.client.machines.core.local_data import (
     describe_live_task_volumes,
@@ -54,6 +55,7 @@ def plan_removal(
     elif leaving_ids:
         problems += _check_quorum(cluster.nodes, leaving_ids)
         warnings += _warn_about_managers(cluster.nodes, leaving_ids)
+        warnings += _warn_about_addresses(cluster, leaving_ids)
         risks += _list_service_risks(cluster, leaving_ids)
         warnings += (
             f"the unused claim {claim.Name} still names {claim.Hostname}: `skep claim release "
@@ -163,6 +165,22 @@ def _warn_about_managers(nodes: Sequence[Node], leaving_ids: set[str]) -> Iterat
         yield (
             f"{left}: if a manager then fails, nothing can change. For three, use "
             "`docker node promote` or `skep node add`"
+        )
+
+
+def _warn_about_addresses(cluster: ClusterState, leaving_ids: set[str]) -> Iterator[str]:
+    leaving = [node for node in cluster.nodes if node.ID in leaving_ids]
+    managers = [node.Description.Hostname for node in leaving if is_manager(node)]
+    if managers and TLS.read(cluster.labels):
+        yield (
+            f"logins and dashboards at {join_names(managers)} stop working: their users run "
+            "`skep login --move MANAGER`, and CI jobs need another manager's address"
+        )
+    names = [node.Description.Hostname for node in leaving if has_engine(node.Description)]
+    if names and cluster.has_public_ports:
+        yield (
+            f"the services' host names and published ports stop answering at {join_names(names)}: "
+            "if DNS or a load balancer points there, change that first"
         )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
@@ -70,11 +70,17 @@ class Target(Struct, frozen=True, kw_only=True):
 
 
 class ClusterState(Struct, frozen=True, kw_only=True):
-    """The cluster's nodes and claims, and its dry runs of the moves and the drain."""
+    """The cluster's nodes and claims, and its dry runs of the moves and the drain.
+
+    labels:            the swarm's.
+    has_public_ports:  a service has a host name, or publishes a port.
+    """
 
     nodes: Sequence[Node] = ()
     claims: Sequence[ClaimStatus] = ()
     moves: Sequence[VolumeOperationStatus] = ()
+    labels: Mapping[str, str] = {}
+    has_public_ports: bool = False
     move_error: str = ""
     drain: DrainPlan = DrainPlan(Hazards=[], Moves=[])
 

@@ -9,6 +9,7 @@ from skep.client.core.names import join_names
 from skep.client.machines.core.local_data import (
     assess_data,
 )
+from skep.client.machines.core.record import Departure
 from skep.client.machines.core.removal_state import (
     ClusterState,
     MachineState,
@@ -40,7 +41,7 @@ def _list_node_steps(target: Target, cluster: ClusterState) -> Iterator[str]:
     if target.can_drain:
         moves = [move for move in cluster.moves if move.SourceNode == target.name]
         for move in moves:
-            services = f", with {join_names(move.Services)}" if move.Services else ""
+            services = f", and stop {join_names(move.Services)} meanwhile" if move.Services else ""
             yield f"move {join_names(move.Volumes)} to {move.TargetNode}{services}"
         for copy in cluster.drain.Copies:
             if copy.From == target.name:
@@ -73,6 +74,12 @@ def _list_machine_steps(
         yield "remove the package skep, and /etc/skep unless it has files of yours"
     if others:
         yield f"purge its dependencies, unless others need them: {join_names(others)}"
+    yield from _list_data_steps(target, machine, options)
+
+
+def _list_data_steps(
+    target: Target, machine: MachineState, options: RemovalOptions
+) -> Iterator[str]:
     departure = assess_data(machine.data, target.departure)
     if not machine.has_recorded_package:
         yield "keep Skep and its data: `skep node add` has not installed it"
@@ -80,6 +87,19 @@ def _list_machine_steps(
         yield f"keep {departure.data_root}, which the daemon's configuration names"
     elif not departure.unique:
         yield f"delete {DEFAULT_DATA_ROOT}, which then has no data of its own"
+    elif options.delete_data:
+        yield f"DELETE {DEFAULT_DATA_ROOT}, the only place of {join_names(departure.unique)}"
     else:
-        verb = "DELETE" if options.delete_data else "keep"
-        yield f"{verb} {DEFAULT_DATA_ROOT}, the only place of {join_names(departure.unique)}"
+        yield f"keep {describe_kept_root(departure)}"
+
+
+def describe_kept_root(departure: Departure) -> str:
+    """Say why a data root stays, and which data of other nodes stays with it."""
+    copies = [*dict.fromkeys(name.partition(".moved-")[0] for name in departure.copied_volumes)]
+    others = (
+        f"images, logs and the old data of {join_names(copies)}" if copies else "images and logs"
+    )
+    return (
+        f"{departure.data_root}, the only place of {join_names(departure.unique)}. It also keeps "
+        f"{others}: delete it before you give the machine away"
+    )

@@ -83,7 +83,7 @@ def test_stateful_service_moves_and_the_machine_ends_clean():
     assert (result.problems, result.warnings) == ([], [])
     assert result.steps == {
         "w1 (admin@w1)": [
-            "move rows to m1, with db",
+            "move rows to m1, and stop db meanwhile",
             "drain it",
             "leave the swarm, which deletes the node's keys and its tasks' logs",
             "remove admin from the group docker",
@@ -101,9 +101,8 @@ def test_stateful_service_moves_and_the_machine_ends_clean():
 def test_unclaimed_volume_is_kept_without_the_flag(flags, verb):
     result = plan([create_target("w1", volumes=[Volume(Name="notes")])], **flags)
 
-    assert (
-        f"{verb} /var/lib/skep, the only place of the volume notes" in result.steps["w1 (admin@w1)"]
-    )
+    step = result.steps["w1 (admin@w1)"][-2]
+    assert step.startswith(f"{verb} /var/lib/skep, the only place of the volume notes")
 
 
 def test_running_container_stops_even_a_forced_removal():
@@ -197,3 +196,26 @@ def test_drain_without_the_machine_warns_about_unnamed_volumes(error):
 
     assert ["unnamed volumes" in warning for warning in result.warnings] == [True]
     assert not any("deletes no data" in problem for problem in result.problems)
+
+
+def test_plan_names_the_old_copies_in_a_data_root_that_stays():
+    target = create_target("w1", copied=("rows",), has_audit_log=True)
+
+    assert plan([target]).steps["w1 (admin@w1)"][-2] == (
+        "keep /var/lib/skep, the only place of the audit log. It also keeps images, logs and the "
+        "old data of rows: delete it before you give the machine away"
+    )
+
+
+@pytest.mark.parametrize(
+    ("leaving", "state", "texts"),
+    [
+        ("m4", {"labels": {"skep.tls": "on"}}, ["`skep login --move MANAGER`"]),
+        ("w1", {"labels": {"skep.tls": "on"}}, []),
+        ("w1", {"has_public_ports": True}, ["DNS"]),
+    ],
+)
+def test_plan_warns_about_the_addresses_that_stop_answering(leaving, state, texts):
+    warnings = plan([create_target(leaving)], "m1 m2 m3", **state).warnings
+
+    assert [text in line for text, line in zip(texts, warnings, strict=True)] == [True] * len(texts)
