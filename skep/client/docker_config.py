@@ -16,6 +16,7 @@ from skep.api.types.registry import AuthConfig
 T = TypeVar("T")
 
 DEFAULT_CONTEXT = "default"
+LOGIN_KEY = "SkepLogin"
 
 
 class DockerConfig(Struct, frozen=True, rename="camel"):
@@ -40,6 +41,7 @@ class _ContextEndpoints(Struct, frozen=True):
 
 class _ContextMetadata(Struct, frozen=True):
     Endpoints: _ContextEndpoints
+    Metadata: object = None
 
 
 def get_default_config_dir() -> Path:
@@ -77,6 +79,14 @@ def read_context(config_dir: Path, name: str) -> tuple[ContextEndpoint, Path]:
             f'context "{name}" does not exist in {config_dir}: choose one from `docker context ls`'
         )
     return metadata.Endpoints.docker, tls_dir / "docker"
+
+
+def is_login_context(config_dir: Path, name: str) -> bool:
+    """Return whether `skep login` has written a context for a manager."""
+    meta_dir, _ = get_context_dirs(config_dir, name)
+    context = read_json(meta_dir / "meta.json", _ContextMetadata)
+    metadata = context.Metadata if context else None
+    return isinstance(metadata, dict) and LOGIN_KEY in metadata
 
 
 def list_context_names(config_dir: Path) -> list[str]:

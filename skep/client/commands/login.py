@@ -13,6 +13,8 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from skep.api.errors import Conflict, NotFound, SkepError
 from skep.api.types.logins import (
     AccessChangeResponse,
@@ -246,7 +248,7 @@ def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, Lo
         address = os.environ["DOCKER_HOST"]
     if not address:
         context, previous = _find_login(args, "name a manager: `skep login ADDRESS`")
-        return context, parse_tls_address(previous.Host), previous
+        return context, replace(parse_tls_address(previous.Host), login=context.name), previous
     endpoint = parse_tls_address(address)
     name = args.context or derive_context_name(endpoint.host)
     context = LoginContext(get_config_dir(args), name)

@@ -22,6 +22,7 @@ from skep.client.docker_config import (
     DEFAULT_CONTEXT,
     get_config_dir,
     get_default_config_dir,
+    is_login_context,
     read_config,
     read_context,
 )
@@ -79,8 +80,11 @@ def read_context_endpoint(config_dir: Path, name: str) -> Endpoint:
         )
     ca, cert, key = (_find_file(tls_dir / file) for file in ("ca.pem", "cert.pem", "key.pem"))
     uses_tls = daemon.SkipTLSVerify or ca or cert or key
-    return parse_endpoint(
+    endpoint = parse_endpoint(
         daemon.Host, TlsFiles(not daemon.SkipTLSVerify, ca, cert, key) if uses_tls else None
+    )
+    return (
+        replace(endpoint, login=name) if cert and is_login_context(config_dir, name) else endpoint
     )
 
 

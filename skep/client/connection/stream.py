@@ -84,6 +84,11 @@ class DaemonStream:
                 message += ". Start the daemon, or choose a node with `docker context use` or -H"
             if isinstance(error, ConnectionResetError) and not self._has_received:
                 message += suggest_tls_setting(self._endpoint)
+            if self._endpoint.login and not self._has_received:
+                message += (
+                    "\nTo use this login at another manager of the cluster: "
+                    f"skep login --move ADDRESS --context {self._endpoint.login}"
+                )
             raise Unavailable(message) from error
 
 

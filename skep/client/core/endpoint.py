@@ -35,6 +35,8 @@ class Endpoint(Struct, frozen=True):
     """The socket for unix and ssh; a prefix of all routes for tcp."""
     user: str = ""
     tls: TlsFiles | None = None
+    login: str = ""
+    """The name of the context, if `skep login` has written it for this manager."""
 
     @property
     def authority(self) -> str:

@@ -17,10 +17,9 @@ import msgspec
 from msgspec import Struct
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.client.docker_config import DEFAULT_CONTEXT, get_context_dirs, read_json
+from skep.client.docker_config import DEFAULT_CONTEXT, LOGIN_KEY, get_context_dirs, read_json
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.+-]+")  # Docker's rule
-_LOGIN_KEY = "SkepLogin"
 _WORKER_KEY = "SkepWorker"
 
 
@@ -69,7 +68,7 @@ class LoginContext:
 
     def read_login(self) -> LoginRecord | None:
         """Return the login record; None if it is missing or the context's host has changed."""
-        return _read_record(self._meta_dir, _LOGIN_KEY, LoginRecord)
+        return _read_record(self._meta_dir, LOGIN_KEY, LoginRecord)
 
     def read_worker(self) -> WorkerRecord | None:
         """Return the worker record, or None if this is not a worker context."""
@@ -119,7 +118,7 @@ class LoginContext:
 
     def write(self, login: LoginRecord, key: str, certificate: str, ca: bytes | None) -> None:
         """Create or replace the context. Without `ca`, the system's CAs verify the server."""
-        metadata = {"Description": f"Skep login of {login.User}", _LOGIN_KEY: login}
+        metadata = {"Description": f"Skep login of {login.User}", LOGIN_KEY: login}
         self._write(login.Host, metadata, key, certificate, ca)
 
     def _write(

@@ -23,7 +23,7 @@ def move_login(
     """Rewrite a context, if its login works at the new manager. Errors: SkepError."""
     endpoint = read_context_endpoint(config_dir, context.name)
     try:
-        with closing(ApiClient(replace(endpoint, host=target.host, port=target.port))) as api:
+        with closing(ApiClient(replace(target, tls=endpoint.tls))) as api:
             api.call("GET", "/version", timeout_s=_PROBE_TIMEOUT_S)
     except SkepError as error:
         raise Conflict(

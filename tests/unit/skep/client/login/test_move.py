@@ -45,3 +45,12 @@ def test_login_does_not_move_to_another_cluster(tmp_path, context):
         move_login(tmp_path, context, LOGIN, target)
 
     assert context.read_login() == LOGIN
+
+
+@pytest.mark.parametrize("command", ["status", "login"])
+def test_error_for_an_unreachable_manager_says_how_to_move(tmp_path, context, command, capsys):
+    with serve(OURS.managers, "") as gone:
+        context.write(LoginRecord(str(gone)), *context.read_credentials(), context.read_ca())
+
+    assert main(["--config", str(tmp_path), "--context", "prod", command]) == 1
+    assert "skep login --move ADDRESS --context prod" in capsys.readouterr().err
