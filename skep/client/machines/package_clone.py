@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
 import shutil
 import sys
 import tomllib
@@ -23,6 +25,7 @@ from skep.process.version import DISTRIBUTION
 _SCRIPT: Final = "packaging/deb/build.sh"
 _TIMEOUT_S: Final = 1800.0
 _SHOWN_LINES: Final = 10
+_ERROR_LINE: Final = re.compile(r"error\b|^E: ", re.IGNORECASE)
 
 
 class Clone(Struct, frozen=True):
@@ -79,6 +82,27 @@ def build_package(clone: Clone, platform: Platform, folder: Path) -> Package:
     lines = result.stdout.decode(errors="replace").splitlines()
     if result.returncode or not lines:
         heading = f"the build of the package for {platform} failed in {clone.path}:"
-        raise Internal("\n".join([heading, *lines[-_SHOWN_LINES:]]))
+        command = shlex.join([str(clone.path / _SCRIPT), platform.system, platform.architecture])
+        advice = f"{_save_log(result.stdout)}To repeat the build: {command}"
+        raise Internal("\n".join([heading, *_select_lines(lines), advice]))
     # The last line names the file. A clone of an older release writes it into its own dist/.
     return read_package(clone.path / lines[-1], f"the clone {clone.path}")
+
+
+def _select_lines(lines: list[str]) -> list[str]:
+    """Return the first errors and the last lines: pip ends with a summary that omits the cause."""
+    earlier, last = lines[:-_SHOWN_LINES], lines[-_SHOWN_LINES:]
+    errors = [*filter(_ERROR_LINE.search, earlier)][:_SHOWN_LINES]
+    return [*errors, "...", *last] if earlier else last
+
+
+def _save_log(output: bytes) -> str:
+    """Write a build's output to a file that stays; return a sentence that names it, or ""."""
+    import tempfile  # noqa: PLC0415 - slow to import
+
+    try:
+        with tempfile.NamedTemporaryFile(prefix="skep-build-", suffix=".log", delete=False) as log:
+            log.write(output)
+    except OSError:
+        return ""
+    return f"The whole output is in {log.name}. "
