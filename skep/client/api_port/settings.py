@@ -9,7 +9,8 @@ from typing import Any, Final
 from skep.api.errors import SkepError
 from skep.api.labels.table.api_port import TLS, TLS_NAMES
 from skep.api.types.api_port import STATUS_PATH, ApiPortState, ApiPortStatus, NodeApiPort
-from skep.client.connection.api_client import ApiClient, ErrorResponse
+from skep.api.types.nodes import Node
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.waiting import is_transient
 
 DEFAULT_TIMEOUT_S: Final = 60.0
@@ -19,14 +20,16 @@ _MAX_UPDATE_ATTEMPTS: Final = 5
 _CHANGING: Final = (ApiPortState.PENDING, ApiPortState.CLOSING)
 
 
-def open_tls_port(api: ApiClient, names: Iterable[str] = ()) -> ApiPortStatus:
-    """Open the port on the managers, add `names` to their certificates, and wait for it.
+def open_tls_port(api: ApiClient, node_id: str, names: Iterable[str]) -> ApiPortStatus:
+    """Open the port on the managers, add `names` to one node's certificate, and wait for it.
 
     `summary.describe_login` turns the result into instructions.
     Errors:  SkepError, with the reason of each node that does not serve.
     """
-    all_names = dict.fromkeys([*fetch_status(api).Names, *names])
-    set_labels(api, {TLS.name: "on", TLS_NAMES.name: ",".join(all_names)})
+    path = api_path("nodes", node_id)
+    known_names = TLS_NAMES.read(api.get(path, Node).Spec.Labels)
+    set_labels(api, {TLS_NAMES.name: ",".join(dict.fromkeys([*known_names, *names]))}, path)
+    set_labels(api, {TLS.name: "on"})
     status = wait_for_nodes(api, DEFAULT_TIMEOUT_S)
     if failures := list_failures(status):
         raise SkepError("\n".join(failures))
@@ -38,18 +41,18 @@ def fetch_status(api: ApiClient) -> ApiPortStatus:
     return api.get(STATUS_PATH, ApiPortStatus)
 
 
-def set_labels(api: ApiClient, labels: Mapping[str, str]) -> None:
-    """Add labels to the swarm's spec, unless it has them already."""
+def set_labels(api: ApiClient, labels: Mapping[str, str], path: str = "/swarm") -> None:
+    """Add labels to the spec of the swarm, or of the node at `path`, unless it has them already."""
     for attempt in range(1, _MAX_UPDATE_ATTEMPTS + 1):
-        swarm = api.get("/swarm", dict[str, Any])
-        old = swarm["Spec"].get("Labels") or {}
+        stored = api.get(path, dict[str, Any])
+        old = stored["Spec"].get("Labels") or {}
         changed = {key: value for key, value in labels.items() if old.get(key, "") != value}
         if not changed:
             return
-        spec = {**swarm["Spec"], "Labels": old | changed}
+        spec = {**stored["Spec"], "Labels": old | changed}
         try:
             api.call(
-                "POST", "/swarm/update", query={"version": swarm["Version"]["Index"]}, body=spec
+                "POST", f"{path}/update", query={"version": stored["Version"]["Index"]}, body=spec
             )
         except ErrorResponse as error:
             if "out of sequence" not in error.message or attempt == _MAX_UPDATE_ATTEMPTS:

@@ -92,7 +92,8 @@ def init_cluster(
         grant_access(machine, host)
         wait_for_node(machine.api, cluster, machine, node_id, args.timeout)
         if TLS.read(labels) or args.tls:
-            print_lines(describe_login(open_tls_port(machine.api, machine.login.dialled_ips)))
+            status = open_tls_port(machine.api, node_id, machine.login.dialled_ips)
+            print_lines(describe_login(status))
         check_context(machine, node_id)
         write_context(args, context)
         if is_new:
