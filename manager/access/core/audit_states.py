@@ -65,6 +65,8 @@ def describe_writes(view: View, writes: Sequence[Difference]) -> list[ObjectChan
         if after is not None and isinstance(new, Service):
             old_spec = old.spec if isinstance(old, Service) else None
             after = replace(after, entitlements=describer.list_entitlements(old_spec, new))
+        if before is not None and isinstance(old, Node) and new is None:
+            before = replace(before, references=frozenset())  # its scopes stay as they are
         if (change := compare_states(before, after)) is not None:
             changes.append(replace(change, revision=revisions.get(change.id, 0)))
     return changes

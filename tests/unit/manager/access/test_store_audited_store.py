@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from manager.access.core.audit_states import describe_writes
+from manager.state.core.tables import NODES
 from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.scoped_app import ScopedApp
@@ -126,6 +128,14 @@ async def test_node_is_named_with_the_scope_that_it_joins(app: AuditedApp) -> No
         "changed": ["+Labels.team"],
         "references_added": ["scope:blog"],
     }
+
+
+async def test_removed_node_is_not_recorded_as_a_change_of_its_scopes(app: AuditedApp) -> None:
+    view = app.store.view()
+
+    (change,) = describe_writes(view, [(NODES, view.nodes.require("w1"), None)])
+
+    assert (change.sign, change.removed) == ("-", [])
 
 
 async def test_label_of_the_cluster_is_recorded_without_its_value(app: AuditedApp) -> None:
