@@ -59,7 +59,8 @@ PLAIN_LOG_FIELDS: Final = frozenset(
     container container_id task task_id service_id node_id network network_id volume image stack
     hostname plugin secret_id object_id operation operation_id exec_id sandbox digest cgroup link
     subnet address advertise listen leader manager peer through role state phase fault kind loop
-    logger version id session_id step change
+    logger version id session_id step change route via interface data_path space ending
+    part mode key_id reading_id
     """.split()
 )
 """The keys of log events that keep their values. The others' values are filtered as messages."""

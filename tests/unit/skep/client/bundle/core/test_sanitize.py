@@ -97,3 +97,9 @@ def test_field_without_a_class_is_hidden_even_with_an_allowed_name():
         Count: int
 
     assert sanitize(Later("a", b"b", 1)) == {"Name": HIDDEN, "Data": HIDDEN, "Count": 1}
+
+
+def test_log_record_keeps_the_values_that_only_skep_chooses():
+    fields = {"route": "relayed", "via": "n7", "interface": "skep-wg", "space": "low"}
+
+    assert sanitize(LogRecord("now", "info", "wireguard.route_changed", fields))["Fields"] == fields
