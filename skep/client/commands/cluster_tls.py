@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from skep.api.access.credentials import get_token_fingerprint
-from skep.api.errors import Conflict, NotFound, SkepError
+from skep.api.errors import Conflict, Forbidden, NotFound, SkepError
 from skep.api.labels.table.api_port import TLS, TLS_DASHBOARD, TLS_NAMES, TLS_PORT, TLS_WORKERS
+from skep.api.types.access import AccessDecision
 from skep.api.types.api_port import STATUS_PATH, ApiPortState, ApiPortStatus
 from skep.client.api_port.first_admin import create_admin
 from skep.client.api_port.settings import (
@@ -85,6 +86,7 @@ def _run(args: argparse.Namespace) -> ExitCode:
     labels = {} if args.rotate_ca else _choose_labels(args, before)
     ends_connection = _ends_own_connection(args, api, before, labels)
     if ends_connection and not args.force:
+        _check_permission(api)
         raise Conflict(
             f"this would end your own connection to {api.endpoint}: run the command on a manager "
             "or through ssh, or add --force"
@@ -98,6 +100,14 @@ def _run(args: argparse.Namespace) -> ExitCode:
         print_warning("the change is stored, but this connection cannot see its result")
         return ExitCode.UNKNOWN
     return _report(args, api, before, wait_for_nodes(api, args.timeout or DEFAULT_TIMEOUT_S))
+
+
+def _check_permission(api: ApiClient) -> None:
+    """Refuse a user who may not change the port, for whom --force would be bad advice."""
+    query = {"verb": "update", "kind": "cluster"}
+    decision = api.get("/access/can-i", AccessDecision, query=query)
+    if not decision.IsAllowed:
+        raise Forbidden(f"you may not change the TLS port: {decision.Reason}")
 
 
 def _choose_labels(args: argparse.Namespace, status: ApiPortStatus) -> dict[str, str]:
