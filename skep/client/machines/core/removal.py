@@ -72,7 +72,7 @@ def plan_removal(
     if options.force:
         warnings += risks
     elif risks:
-        promise = "" if unchecked else ", and deletes no data"
+        promise = "" if unchecked or options.delete_data else ", and deletes no data"
         problems += [*risks, f"--force goes on nevertheless{promise}"]
     steps = {
         format_heading(target): list_steps(target, cluster, options, ends_cluster=ends_cluster)
@@ -204,4 +204,6 @@ def _list_service_risks(cluster: ClusterState, leaving_ids: set[str]) -> Iterato
             yield f"{claim.Service} stays down without {claim.Name} on {claim.Hostname}: {remedy}"
     for hazard in cluster.drain.Hazards:
         if hazard.Object.removeprefix("service ") not in explained:
-            yield f"{hazard.Object}: {hazard.Message}; {hazard.Remedy}"
+            # A removal's drain has no deadline, and the managers plan with their longest.
+            message = hazard.Message.replace(" from the deadline on", "")
+            yield f"{hazard.Object}: {message}; {hazard.Remedy}"

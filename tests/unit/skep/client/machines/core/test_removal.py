@@ -219,3 +219,14 @@ def test_plan_warns_about_the_addresses_that_stop_answering(leaving, state, text
     warnings = plan([create_target(leaving)], "m1 m2 m3", **state).warnings
 
     assert [text in line for text, line in zip(texts, warnings, strict=True)] == [True] * len(texts)
+
+
+def test_refusal_mentions_no_deadline_and_does_not_promise_data_that_is_to_be_deleted():
+    message = "will be down from the deadline on: no room"
+    hazard = Hazard(Kind="downtime", Object="service web", Message=message, Remedy="act")
+    drain = DrainPlan(Hazards=[hazard], Moves=[])
+
+    assert plan([create_target("w1")], delete_data=True, drain=drain).problems == [
+        "service web: will be down: no room; act",
+        "--force goes on nevertheless",
+    ]
