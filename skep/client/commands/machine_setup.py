@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from ipaddress import IPv4Network
 from typing import Final
 
@@ -22,7 +24,7 @@ from skep.client.machines.packages import PackageFinder, add_package_flag
 from skep.client.machines.plan import add_plan_flags
 from skep.client.machines.setup.add import add_nodes
 from skep.client.machines.setup.init import init_cluster
-from skep.client.output.terminal import print_warnings
+from skep.client.output.terminal import print_warning, print_warnings
 from skep.client.waiting import parse_seconds
 
 _MAX_MACHINES: Final = 50
@@ -107,9 +109,25 @@ def _read_labels(args: argparse.Namespace) -> dict[str, str]:
     return labels
 
 
+@contextmanager
+def _advise_on_interrupt(unfinished: str) -> Iterator[None]:
+    try:
+        yield
+    except KeyboardInterrupt:
+        print_warning(
+            f"interrupted: an installation that has begun goes on, and {unfinished}. Run this "
+            "command again, which continues where it stopped"
+        )
+        raise
+
+
 def _init(args: argparse.Namespace) -> None:
     destination, labels = parse_destination(args.destination), _read_labels(args)
-    with SshConnections(args.sudo_password_file) as ssh, PackageFinder(args.package) as finder:
+    with (
+        _advise_on_interrupt("the cluster may lack its settings or its context"),
+        SshConnections(args.sudo_password_file) as ssh,
+        PackageFinder(args.package) as finder,
+    ):
         init_cluster(args, ssh.open(destination), finder, labels)
 
 
@@ -142,7 +160,10 @@ def _add(args: argparse.Namespace) -> None:
         addresses = addresses * len(destinations)
     if len(addresses) != len(destinations):
         raise UsageError("give --advertise-addr once for each machine, or one interface for all")
-    with SshConnections(args.sudo_password_file) as ssh:
+    with (
+        _advise_on_interrupt("a machine that has just joined stays paused"),
+        SshConnections(args.sudo_password_file) as ssh,
+    ):
         add_nodes(args, connect(args), ssh, dict(zip(destinations, addresses, strict=True)))
 
 

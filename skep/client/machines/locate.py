@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.labels.table.cluster import SSH_DESTINATION
+from skep.api.types.machines import JOINING_LABEL
 from skep.api.types.nodes import Node
 from skep.api.types.swarm import SwarmInfo
 from skep.client.connection.api_client import ApiClient, api_path
@@ -65,10 +66,16 @@ def open_node(connector: Connector, node: Node, destination: Destination | None 
     return machine
 
 
-def set_destination(api: ApiClient, node_id: str, destination: str, **fields: str) -> None:
-    """Set a node's ssh destination and fields of its spec, unless it has them."""
+def set_destination(
+    api: ApiClient, node_id: str, destination: str, is_joining: bool = False, /, **fields: str
+) -> None:
+    """Set a node's ssh destination and fields of its spec, and mark or unmark it as joining."""
     node = api.get(api_path("nodes", node_id), dict[str, Any])
     labels = {**(node["Spec"].get("Labels") or {}), SSH_DESTINATION.name: destination}
+    if is_joining:
+        labels[JOINING_LABEL] = "true"
+    else:
+        labels.pop(JOINING_LABEL, None)
     if (spec := {**node["Spec"], **fields, "Labels": labels}) != node["Spec"]:
         query = {"version": node["Version"]["Index"]}
         api.call("POST", api_path("nodes", node_id, "update"), query=query, body=spec)

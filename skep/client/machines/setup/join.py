@@ -51,7 +51,7 @@ def join_cluster(
         return node.ID
     try:
         node_id = node.ID if node else _join(api, cluster, machine, placement)
-        update_node(api, node_id, host.name)
+        update_node(api, node_id, host.name, is_joining=True)
         wait_for_node(api, cluster, machine, node_id, timeout_s)
     except SkepError as error:
         reason = error.message if isinstance(error, TimedOut) else f"{host.name}: {error.message}"

@@ -26,11 +26,13 @@ from skep.client.output.terminal import print_error
 _UPDATE_TIMEOUT_S: Final = 60.0
 
 
-def update_node(api: ApiClient, node_id: str, name: str, **fields: str) -> None:
+def update_node(
+    api: ApiClient, node_id: str, name: str, *, is_joining: bool = False, **fields: str
+) -> None:
     """Set fields of a node's spec, and its ssh destination `name`, unless it has them."""
 
     def attempt() -> str:
-        set_destination(api, node_id, name, **fields)
+        set_destination(api, node_id, name, is_joining, **fields)
         return ""
 
     wait_until(name, attempt, _UPDATE_TIMEOUT_S)

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from skep.api.access.redaction import HIDDEN
 from skep.api.errors import Conflict, Forbidden, SkepError, Unavailable
 from skep.api.types.nodes import Node, Reachability, has_engine
 from skep.api.types.swarm import LocalNodeState, Swarm, SwarmInfo
@@ -79,7 +80,7 @@ def survey_cluster(api: ApiClient) -> Cluster:
             "with `skep cluster init USER@HOST`"
         )
     swarm = api.get("/swarm", Swarm)
-    if not swarm.JoinTokens.Worker:
+    if swarm.JoinTokens.Worker in ("", HIDDEN):
         raise Forbidden("only an administrator of the cluster can add nodes")
     nodes = api.get("/nodes", list[Node])
     members = api.get("/cluster/status", dict[str, Any])["Members"]

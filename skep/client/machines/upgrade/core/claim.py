@@ -9,19 +9,13 @@ tasks of a node that takes more than 15 seconds to restart.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 from msgspec import Struct
 
 from skep.api.errors import Conflict
-from skep.process.times import SECOND_NS
-
-# Releases up to 0.3.0 refuse unknown labels that begin with `skep.`.
-CLAIM_LABEL: Final = "io.skep.upgrade"
-LONG_HEARTBEAT_NS: Final = 60 * SECOND_NS
-_VALUE: Final = re.compile(r"node=(\w{1,64}) run=(\w{1,64}) heartbeat=(\d{1,18})", re.ASCII)
+from skep.api.types.machines import CLAIM_LABEL, CLAIM_VALUE, LONG_HEARTBEAT_NS
 
 Spec = Mapping[str, Any]
 
@@ -48,7 +42,7 @@ def read_claim(spec: Spec) -> Claim | None:
     value = (spec.get("Labels") or {}).get(CLAIM_LABEL)
     if not value:
         return None
-    if match := _VALUE.fullmatch(value):
+    if match := CLAIM_VALUE.fullmatch(value):
         return Claim(match[1], match[2], int(match[3]))
     raise Conflict(
         f"the swarm's label {CLAIM_LABEL} is damaged: if no upgrade is running, clear it with "

@@ -30,3 +30,14 @@ def test_node_add_needs_a_manager(scripted_daemon, capsys):
 
     assert main(["node", "add", "node2"]) == 1
     assert "create one with `skep cluster init USER@HOST`" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("line", ["cluster init node1", "node add node2"])
+def test_interrupted_command_says_how_to_go_on(line, capsys, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("skep.client.commands.machine_setup.SshConnections", interrupt)
+
+    assert main(line.split()) == 130
+    assert "Run this command again" in capsys.readouterr().err

@@ -40,16 +40,16 @@ class Swarm:
         self.members = {1: make_membership(1, ControlAvailable=True)}
         self.machines = {number: Server(self, number) for number in (1, 2, 3)}
         self.never_ready, self.never_voter, self.busy = set(), set(), set()
-        self.change_count, self.kill_at = 0, None
+        self.change_count, self.kill_at, self.token = 0, None, "token"
 
     def change(self):
         if self.change_count == self.kill_at:
             raise Killed
         self.change_count += 1
 
-    def add(self, *numbers):
+    def add(self, *numbers, dry_run=False):
         args = argparse.Namespace(
-            package=[], role=None, open_firewall=False, dry_run=False, yes=True, timeout=0.01
+            package=[], role=None, open_firewall=False, dry_run=dry_run, yes=True, timeout=0.01
         )
         addresses = {parse_destination(f"root@node{number}"): "" for number in numbers or (2, 3)}
         add.add_nodes(args, self.machines[1].api, FakeConnector(*self.machines.values()), addresses)
@@ -93,7 +93,7 @@ class Daemon:
                 "Swarm": swarm.members.get(self.number, SwarmInfo()),
                 "SystemTime": to_api_time(time.time_ns()),
             },
-            "/swarm": {"ID": "cluster", "JoinTokens": {"Worker": "token"}},
+            "/swarm": {"ID": "cluster", "JoinTokens": {"Worker": swarm.token}},
             "/nodes": list(swarm.nodes.values()),
             "/cluster/status": {"Members": members},
             "/skep/health": {"Problems": []},
@@ -252,3 +252,24 @@ def test_worker_does_not_supply_the_package(monkeypatch):
         swarm.add(3)
 
     assert asked == ["root@node1"]
+
+
+def test_user_who_may_not_read_the_join_token_gets_no_plan():
+    swarm = Swarm()
+    swarm.token = "(hidden)"
+
+    with pytest.raises(SkepError, match="only an administrator"):
+        swarm.add(dry_run=True)
+
+
+def test_node_has_the_mark_of_a_join_while_it_is_paused(monkeypatch):
+    swarm = Swarm()
+
+    def kill(*_):
+        raise Killed
+
+    monkeypatch.setattr("skep.client.machines.setup.join.wait_for_node", kill)
+    with pytest.raises(Killed):
+        swarm.add(2)
+
+    assert swarm.nodes["id2"].Spec.Labels == {"skep.ssh": "root@node2", "io.skep.joining": "true"}
