@@ -211,3 +211,10 @@ async def test_refusal_of_a_reference_has_its_object_and_stack(
 
     record = app.read_last("refusals")
     assert (record["Object"], record["Stack"]) == (name, "shop")
+
+
+async def test_dry_run_of_a_move_is_marked_and_names_its_volume(app: AuditedApp) -> None:
+    await app.send("ann", "POST", "/cluster/volume-moves", {"Volumes": ["rows"], "DryRun": True})
+
+    record = app.read_last()
+    assert (record["Object"], record["Details"]) == ("rows", {"dry_run": True})
