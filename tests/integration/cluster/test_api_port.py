@@ -166,6 +166,10 @@ def test_promoted_node_serves_as_a_manager_until_it_is_demoted(swarm: Cluster) -
 
     manager.docker("node", "promote", "host1")
     wait_until(lambda: request(swarm, node, "/_ping", "--cacert ca.pem") == "200")
+    assert "stays at" in on_laptop(swarm, f"skep login --move {swarm[2].address}", 1)
+    moved = on_laptop(swarm, f"skep login --move {node.address}; docker info -f '{{{{.Name}}}}'")
+    assert moved.split()[-1] == "host1"
+    on_laptop(swarm, f"skep login --move {manager.address}")
     manager.docker("node", "demote", "host1")
 
     wait_until(lambda: request(swarm, node, "/_ping", "--cacert ca.pem") == "000")
