@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.core.requirements import PROGRAMS, find_missing, format_install_command
 
-OPTIONAL = ("docker", "git", "rsync", "restic", "ssh")
+OPTIONAL = ("docker", "git", "wg", "rsync", "restic", "ssh")
 
 
 def test_one_of_several_programs_is_enough() -> None:
