@@ -8,6 +8,7 @@ import socket
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from itertools import permutations
 from pathlib import Path
 from typing import Any
@@ -50,15 +51,15 @@ def list_wireguard_go(host: Host) -> list[int]:
     ]
 
 
-def find_task(host: Host, service: str) -> tuple[Path, str]:
-    """Return the network namespace of a host's task, and its address on the network `net`.
+def find_task(host: Host, service: str, network: str = "net") -> tuple[Path, str]:
+    """Return the network namespace of a host's task, and its address on a network.
 
     This needs no manager.
     """
     path = f'/containers/json?filters={{"label":["com.docker.swarm.service.name={service}"]}}'
     wait_until(lambda: len(host.get(path)) == 1, f"the task of {host.hostname}", 60)
     settings = host.get(f"/containers/{host.get(path)[0]['Id']}/json")["NetworkSettings"]
-    return Path(settings["SandboxKey"]), settings["Networks"]["net"]["IPAddress"]
+    return Path(settings["SandboxKey"]), settings["Networks"][network]["IPAddress"]
 
 
 def serves_page(netns: Path, address: str, port: int = 80) -> bool:
@@ -77,11 +78,15 @@ def serves_page(netns: Path, address: str, port: int = 80) -> bool:
     return in_namespace(netns, fetch)
 
 
-def wait_until_tasks_connect(hosts: Sequence[Host]) -> None:
+def wait_until_tasks_connect(hosts: Sequence[Host], network: str = "net") -> None:
     """Wait until each host's task of the service `web` gets the page from each of the others."""
+
+    def connects(client: Host, server: Host) -> bool:
+        return serves_page(find_task(client, "web")[0], find_task(server, "web", network)[1])
+
     for client, server in permutations(hosts, 2):
         wait_until(
-            lambda a=client, b=server: serves_page(find_task(a, "web")[0], find_task(b, "web")[1]),
+            partial(connects, client, server),
             f"the task of {client.hostname} to reach that of {server.hostname}",
             60,
         )
