@@ -2,6 +2,9 @@
 
 The kernel learns a narrow link only from ICMP errors, which many firewalls drop. Relayed peers are
 not measured: the sender and the relay fragment the nested packets to fit their own paths.
+
+The kernel's module does not set "don't fragment" on the outer packets, so a probe also counts if
+a router has fragmented it. Traffic of that size arrives in the same way.
 """
 
 from __future__ import annotations

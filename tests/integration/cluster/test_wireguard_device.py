@@ -231,7 +231,8 @@ def test_removed_peer_is_shut_out_when_apply_returns(nodes):
 
 def test_mtu_follows_a_narrow_path_that_sends_no_errors(nodes):
     public, _, office, home, _ = nodes
-    for node in (public, office):
+    # The office's router fragments the kernel's packets, so the kernel sees no limit there.
+    for node in (public,) if office.call("implementation") == "kernel" else (public, office):
         wait_until(lambda: node.call("mtu") in (1328, 1340), "the internet's MTU")  # noqa: B023
     router = f"skep-{home.internet.name}-router{home.number}"
 
