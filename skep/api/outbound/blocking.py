@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import ssl
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
-from http.client import HTTPException
+from http.client import HTTPException, HTTPResponse
 from urllib.parse import urlsplit
 
 from skep.api.errors import InvalidArgument
@@ -31,6 +32,27 @@ def send(
     max_bytes: int,
 ) -> OutboundResponse:
     """POST `form`, or GET if it is None, without following redirects. Errors: NoResponse."""
+    with open_response(url, form, headers, tls=tls, timeout_s=timeout_s) as response:
+        body = response.read(max_bytes + 1)
+    if len(body) > max_bytes:
+        raise NoResponse(f"the response is larger than {max_bytes} bytes")
+    is_relayed = urlsplit(url).scheme == "http" and bool(_select_proxy(url))
+    return OutboundResponse(response.status, response.headers, body, is_relayed)
+
+
+@contextmanager
+def open_response(
+    url: str,
+    form: bytes | None,
+    headers: Mapping[str, str],
+    *,
+    tls: ssl.SSLContext,
+    timeout_s: float,
+) -> Iterator[HTTPResponse]:
+    """Send a request as `send` does, and yield the response unread.
+
+    Errors:  NoResponse, also for a network error inside the `with` block.
+    """
     try:
         proxy, scheme = _select_proxy(url), urlsplit(url).scheme
         opener = urllib.request.OpenerDirector()
@@ -41,18 +63,13 @@ def send(
         headers = {"User-Agent": "skep", **headers}
         request = urllib.request.Request(url, form, headers)  # noqa: S310 - only HTTP has handlers
         with opener.open(request, timeout=timeout_s) as response:
-            body = response.read(max_bytes + 1)
+            yield response
     except InvalidArgument as error:
         raise NoResponse(error.message) from None
     except OSError as error:
         raise NoResponse(describe_tunnel_refusal(getattr(error, "reason", None) or error)) from None
     except (HTTPException, ValueError) as error:  # omit the message: it may quote a header
         raise NoResponse(f"invalid request or response ({type(error).__name__})") from None
-    if len(body) > max_bytes:
-        raise NoResponse(f"the response is larger than {max_bytes} bytes")
-    return OutboundResponse(
-        response.status, response.headers, body, bool(proxy) and scheme == "http"
-    )
 
 
 def describe_tunnel_refusal(reason: object) -> str:

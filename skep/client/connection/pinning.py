@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.errors import Conflict, InvalidArgument, SkepError, Unauthenticated, Unavailable
+from skep.api.outbound.tls import create_client_context
 from skep.api.types.api_port import CA_PATH
 from skep.client.connection.stream import DaemonStream
 from skep.client.core.endpoint import Endpoint, TlsFiles
@@ -61,8 +62,8 @@ def parse_ca(content: bytes) -> ClusterCa | None:
         der = ssl.PEM_cert_to_DER_cert(content.decode("ascii"))
         # Encode it again: the fingerprint covers only `der`, so nothing else may be trusted.
         pem = ssl.DER_cert_to_PEM_cert(der)
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
-    except (ValueError, ssl.SSLError):
+        create_client_context(pem.encode())  # fails unless OpenSSL can load it
+    except ValueError:
         return None
     is_single = content.count(b"-----BEGIN") == 1
     return ClusterCa(pem, hashlib.sha256(der).hexdigest()) if is_single else None

@@ -12,8 +12,7 @@ import tomllib
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
-from urllib.parse import urlsplit
-from urllib.request import url2pathname
+from urllib.parse import unquote, urlsplit
 
 from msgspec import Struct
 
@@ -54,7 +53,8 @@ def _find_install_source() -> Path | None:
         record = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
         url = urlsplit(record["url"])
         if url.scheme == "file":
-            return Path(url2pathname(url.path))
+            path = unquote(url.path)
+            return Path(path.removeprefix("/") if sys.platform == "win32" else path)  # /C:/…
     return None
 
 

@@ -26,7 +26,8 @@ from skep.client.machines.core.package import (
 )
 from skep.client.machines.machine import Machine
 from skep.client.machines.package_clone import build_package, find_clone
-from skep.client.machines.package_files import Package, download_package, read_package
+from skep.client.machines.package_download import download_package
+from skep.client.machines.package_files import Package, read_package
 from skep.client.machines.package_install import fetch_package, read_installation
 from skep.client.output.terminal import print_error, print_warning
 from skep.process.version import installed_version

@@ -1,36 +1,17 @@
-"""Packages in files and at addresses."""
-
-import hashlib
-import threading
-from functools import partial
-from http.server import HTTPServer, SimpleHTTPRequestHandler
-from urllib.request import Request
+"""Packages in files."""
 
 import pytest
 
-from skep.api.errors import InvalidArgument, Unavailable
-from skep.client.machines.package_files import _Redirects, download_package, read_package
+from skep.api.errors import InvalidArgument
+from skep.client.machines.package_files import read_package
 from tests.fakes.debian_package import pack_package
 
 CONTENT = pack_package()
-CHECKSUM = f"#sha256={hashlib.sha256(CONTENT).hexdigest()}"
 
 
 def read(folder, content, name="x.deb"):
     (folder / name).write_bytes(content)
     return read_package(folder / name, name)
-
-
-@pytest.fixture
-def address(tmp_path_factory, monkeypatch):
-    monkeypatch.setenv("no_proxy", "*")
-    folder = tmp_path_factory.mktemp("served")
-    (folder / "skep.deb").write_bytes(CONTENT)
-    handler = partial(SimpleHTTPRequestHandler, directory=folder)
-    with HTTPServer(("127.0.0.1", 0), handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
 
 
 def test_package_is_identified_by_its_fields_and_not_by_its_name(tmp_path):
@@ -49,28 +30,3 @@ def test_every_truncation_is_refused(tmp_path):
     for size in range(0, len(CONTENT), 7):
         with pytest.raises(InvalidArgument, match=r"truncated|no Debian package"):
             read(tmp_path, CONTENT[:size])
-
-
-def test_download_with_the_right_checksum_is_accepted(address, tmp_path):
-    package = download_package(f"{address}/skep.deb?token=secret{CHECKSUM}", tmp_path)
-
-    assert (package.path.read_bytes(), package.origin) == (CONTENT, f"{address}/skep.deb")
-
-
-@pytest.mark.parametrize(
-    ("suffix", "reason"),
-    [("", "plain http"), ("#sha256=12", "64 hex digits"), (f"#sha256={'0' * 64}", "checksum")],
-)
-def test_plain_http_needs_the_right_checksum(address, tmp_path, suffix, reason):
-    with pytest.raises(InvalidArgument, match=reason):
-        download_package(f"{address}/skep.deb{suffix}", tmp_path)
-
-
-def test_failed_download_names_its_address_without_the_query(address, tmp_path):
-    with pytest.raises(Unavailable, match=r"download http://\S+/none\.deb: File not found$"):
-        download_package(f"{address}/none.deb?token=secret{CHECKSUM}", tmp_path)
-
-
-def test_https_without_a_checksum_follows_no_redirect_to_http(address):
-    with pytest.raises(InvalidArgument, match="without https"):
-        _Redirects(("https",), "x").redirect_request(Request(address), None, 302, "", {}, address)
