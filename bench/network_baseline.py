@@ -10,8 +10,8 @@ from pathlib import Path
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import run
 
-_MTU = "1450"
-_PORT = "4790"
+BARE_PORT = 4790
+_MTU = 1450
 _TUNNEL_VNI, _FORWARD_VNI = "7700", "7701"
 _FORWARDED_PORT = 8091
 _NEAR, _FAR = "10.99.7.1", "10.99.7.2"
@@ -19,11 +19,11 @@ _NOTRACK_RULES = f"""
 table inet bare {{
     chain arriving {{
         type filter hook prerouting priority -300; policy accept;
-        udp dport {_PORT} notrack
+        udp dport {BARE_PORT} notrack
     }}
     chain leaving {{
         type filter hook output priority -300; policy accept;
-        udp dport {_PORT} notrack
+        udp dport {BARE_PORT} notrack
     }}
 }}
 """
@@ -43,19 +43,22 @@ _TABLES = ("inet", "bare"), ("ip", "bare-nat")
 
 
 @contextmanager
-def bare_tunnel(first: Host, second: Host) -> Iterator[tuple[Path, Path, str]]:
-    """Yield two namespaces joined by VXLAN over the hosts' links, and the far address.
+def bare_tunnel(
+    first: Host, second: Host, ends: tuple[str, str] | None = None, mtu: int = _MTU
+) -> Iterator[tuple[Path, Path, str]]:
+    """Yield two namespaces joined by VXLAN, and the far address: the baseline for throughput.
 
-    This is the baseline for throughput.
+    ends:  the hosts' addresses for the tunnel; by default, those of their links.
     """
+    near, far = ends or (first.address, second.address)
     namespaces: list[Path] = []
     try:
         for host in (first, second):
             name = f"{_namespace_of(host).name}-bare"
             run("ip", "netns", "add", name)
             namespaces.append(Path("/run/netns", name))
-        _add_endpoint(first, second, namespaces[0], _NEAR, _TUNNEL_VNI)
-        _add_endpoint(second, first, namespaces[1], _FAR, _TUNNEL_VNI)
+        _add_endpoint(first, (near, far), namespaces[0], _NEAR, _TUNNEL_VNI, mtu)
+        _add_endpoint(second, (far, near), namespaces[1], _FAR, _TUNNEL_VNI, mtu)
         yield namespaces[0], namespaces[1], _FAR
     finally:
         for namespace in namespaces:
@@ -73,8 +76,10 @@ def bare_forwarding(entry: Host, host: Host, server: Path) -> Iterator[str]:
         for node in (entry, host):
             _load_rules(node, _NOTRACK_RULES)
         _load_rules(entry, _NAT_RULES)
-        _add_endpoint(entry, host, _namespace_of(entry), _NEAR, _FORWARD_VNI)
-        _add_endpoint(host, entry, server, _FAR, _FORWARD_VNI)
+        _add_endpoint(
+            entry, (entry.address, host.address), _namespace_of(entry), _NEAR, _FORWARD_VNI
+        )
+        _add_endpoint(host, (host.address, entry.address), server, _FAR, _FORWARD_VNI)
         yield f"http://{entry.address}:{_FORWARDED_PORT}/"
     finally:
         for namespace in (_namespace_of(entry), server):
@@ -84,14 +89,16 @@ def bare_forwarding(entry: Host, host: Host, server: Path) -> Iterator[str]:
                 _run_in(_namespace_of(node), "nft", "delete", "table", *table, check=False)
 
 
-def _add_endpoint(host: Host, peer: Host, namespace: Path, address: str, vni: str) -> None:
-    """Create a tunnel endpoint in `namespace`, over the host's link."""
+def _add_endpoint(
+    host: Host, ends: tuple[str, str], namespace: Path, address: str, vni: str, mtu: int = _MTU
+) -> None:
+    """Create a tunnel endpoint in `namespace`, from the host's address to its peer's."""
     host.run("ip", "link", "add", "bare", "type", "vxlan", "id", vni,
-             "local", host.address, "remote", peer.address, "dstport", _PORT)  # fmt: skip
+             "local", ends[0], "remote", ends[1], "dstport", str(BARE_PORT))  # fmt: skip
     if namespace != _namespace_of(host):
         host.run("ip", "link", "set", "bare", "netns", str(namespace))
     _run_in(namespace, "ip", "addr", "add", f"{address}/24", "dev", "bare")
-    _run_in(namespace, "ip", "link", "set", "bare", "mtu", _MTU, "up")
+    _run_in(namespace, "ip", "link", "set", "bare", "mtu", str(mtu), "up")
 
 
 def _load_rules(host: Host, tables: str) -> None:

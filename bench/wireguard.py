@@ -10,9 +10,10 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from bench.network_baseline import BARE_PORT, bare_tunnel
 from bench.network_speed import Measurement, compare, run_iperf
 from bench.store import Report
-from bench.wireguard_baseline import PLAIN_PORT, get_plain_address, plain_wireguard
+from bench.wireguard_baseline import PLAIN_MTU, PLAIN_PORT, get_plain_address, plain_wireguard
 from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
@@ -41,6 +42,7 @@ _SITES = (
 _IPERF_PORT = 5201
 # Skep accepts no other TCP port from its interface.
 _PEER_PORT = 2378
+_VXLAN_BYTES = 50
 _NICENESS = -15
 _KERNEL_THREADS = Path("/proc/2/task/2/children")
 
@@ -68,7 +70,8 @@ def start_cluster(hosts: Cluster) -> None:
     # The baseline's hub routes. If Skep enabled forwarding itself, it would forbid that.
     manager.run("sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward")
     for host in hosts:
-        host.network.load_firewall(host.number, ("udp", PLAIN_PORT), ("tcp", _IPERF_PORT))
+        ports = ("udp", PLAIN_PORT), ("udp", BARE_PORT), ("tcp", _IPERF_PORT)
+        host.network.load_firewall(host.number, *ports)
     create_wireguard_swarm(hosts, heartbeat=f"{5 * TIMEOUT_SCALE:.0f}s")
     load_busybox(hosts)
     manager.docker("network", "create", "-d", "overlay", "net")
@@ -110,6 +113,9 @@ def measure(hosts: Cluster, report: Report, duration_s: int) -> None:
 
     server, client, *behind_nat = hosts
     add("container to container", (client, server), between_tasks(client, server), _MIN_PERCENT)
+    ends = get_plain_address(client), get_plain_address(server)
+    with bare_tunnel(client, server, ends, PLAIN_MTU - _VXLAN_BYTES) as tunnel:
+        add("VXLAN by hand in plain WireGuard", (client, server), transfer(*tunnel), None)
     if behind_nat:
         add("relayed containers, beside a hub", tuple(behind_nat), between_tasks(*behind_nat), None)
     # The daemon must release its port. The interface and its rules stay.

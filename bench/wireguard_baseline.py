@@ -10,7 +10,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.internet import MTU
 
 PLAIN_PORT = 51821
-_MTU = MTU - 80  # as wg-quick chooses it
+PLAIN_MTU = MTU - 80  # as wg-quick chooses it
 _PREFIX = "10.99.8."
 
 
@@ -50,7 +50,7 @@ def _add_device(host: Host, name: str) -> str:
     script = f"""
         ip link add {name} type wireguard || wireguard-go {name} >/dev/null 2>&1
         ip address add {get_plain_address(host)}/24 dev {name}
-        ip link set {name} mtu {_MTU} up
+        ip link set {name} mtu {PLAIN_MTU} up
         wg genkey | wg set {name} listen-port {PLAIN_PORT} private-key /dev/stdin
     """
     enter = ["nsenter", f"--net=/run/netns/{host.network.namespace(host.number)}"]
