@@ -278,7 +278,7 @@ def _store_member(
         net_state.remove_member(member_id)
         env.store.dns.drop(key)
         return
-    net_state.put_member(member)
+    net_state.put_member(member_id, member)
     if member.names:
         env.store.dns.put(key, {network_id: build_dns_entry(member.names, member.addresses)})
 

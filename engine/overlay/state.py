@@ -115,25 +115,25 @@ class NetworkState:
         # For each service with withdrawn targets, a copy of the service that omits them.
         self.filtered_services: dict[str, OverlayService] = {}
 
-    def put_member(self, member: Member) -> None:
+    def put_member(self, member_id: str, member: Member) -> None:
         """Store a member that the managers have sent."""
         direct = member.node_address
         address = self.addressing.choose_destination(member.node_id, direct)
         if address == direct:
-            self._direct_addresses.pop(member.id, None)
+            self._direct_addresses.pop(member_id, None)
         else:
-            self._direct_addresses[member.id] = direct
+            self._direct_addresses[member_id] = direct
             member = replace(member, node_address=address)
-        self.members[member.id] = member
+        self.members[member_id] = member
 
     def remove_member(self, member_id: str) -> None:
         """Remove a member, if it is known."""
         self.members.pop(member_id, None)
         self._direct_addresses.pop(member_id, None)
 
-    def get_direct_address(self, member: Member) -> str:
+    def get_direct_address(self, member_id: str) -> str:
         """Return the address of a member's machine, outside WireGuard."""
-        return self._direct_addresses.get(member.id, member.node_address)
+        return self._direct_addresses.get(member_id, self.members[member_id].node_address)
 
     def map_direct_addresses(self) -> dict[str, str]:
         """Return the machines' addresses by node id; empty unless this node sends in WireGuard."""
@@ -145,10 +145,10 @@ class NetworkState:
         if old == addressing:
             return False
         moved = {}
-        for member in list(self.members.values()):
-            self.put_member(replace(member, node_address=self.get_direct_address(member)))
-            if self.members[member.id] != member:
-                moved[member.id] = to_peer(self.members[member.id], node_id)
+        for id_, member in list(self.members.items()):
+            self.put_member(id_, replace(member, node_address=self.get_direct_address(id_)))
+            if self.members[id_] != member:
+                moved[id_] = to_peer(self.members[id_], node_id)
         self.peers.update(moved)
         if (old.phase, old.address) != (addressing.phase, addressing.address):
             return True
@@ -161,7 +161,7 @@ class NetworkState:
         if not addressing.accepts_both:
             source = addressing.choose_source(own_direct)
             return {(source, peer) for peer in self.peers.nodes}
-        nodes = {(m.node_id, self.get_direct_address(m)) for m in self.members.values()}
+        nodes = {(m.node_id, self.get_direct_address(id_)) for id_, m in self.members.items()}
         return {
             pair
             for peer_id, direct in nodes
@@ -321,19 +321,18 @@ def describe_services(state: OverlayState, network_id: str) -> dict[str, Service
                 f"Target: {port.TargetPort}, Publish: {port.PublishedPort}"
                 for port in state.published.get(service.id, service).ports
             ],
-            Tasks=[
-                _describe_task(net_state, members[key]) for key in service.targets if key in members
-            ],
+            Tasks=[_describe_task(net_state, key) for key in service.targets if key in members],
         )
         for service in net_state.services.values()
         if service.names
     }
 
 
-def _describe_task(net_state: NetworkState, member: Member) -> NetworkTaskInfo:
+def _describe_task(net_state: NetworkState, member_id: str) -> NetworkTaskInfo:
+    member = net_state.members[member_id]
     return NetworkTaskInfo(
         Name=next(iter(member.names), member.id),
         EndpointID=member.id,
         EndpointIP=next(iter(member.addresses), ""),
-        Info={"Host IP": net_state.get_direct_address(member)},
+        Info={"Host IP": net_state.get_direct_address(member_id)},
     )
