@@ -21,6 +21,7 @@ from manager.server.rpc_auth import ROLES_BY_METHOD
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import (
     access_pb2,
+    api_port_pb2,
     ca_pb2,
     control_pb2,
     dispatcher_pb2,
@@ -52,7 +53,7 @@ from tests.support.waiting import wait_until
 def all_rpc_methods() -> Iterator[str]:
     """Yield the full names of all gRPC methods of a manager."""
     modules = (
-        access_pb2, history_pb2,
+        access_pb2, api_port_pb2, history_pb2,
         ca_pb2, control_pb2, dispatcher_pb2, identity_pb2, logs_pb2, membership_pb2, overlay_pb2,
         images_pb2, raft_pb2, relay_pb2, tunnel_pb2, wireguard_pb2,
     )  # fmt: skip
