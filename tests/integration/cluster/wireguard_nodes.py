@@ -91,9 +91,11 @@ class Node:
             self._process = None
 
     def crash(self) -> None:
-        """Kill the engine and wireguard-go."""
+        """Kill the engine and WireGuard, whose kernel module would work without any process."""
+        interface = self.call("interface")
         self.internet.kill_processes(self.number)
         self.kill()
+        run("ip", "-n", self._netns.name, "link", "delete", interface, check=False)
 
     def call(self, *request):
         print(msgspec.json.encode(request).decode(), file=self._process.stdin, flush=True)
