@@ -49,7 +49,7 @@ def is_own_address(facts: Facts, ip: str) -> bool:
 def explain_address(host: Host, ip: str) -> str:
     """Return an address with its origin, for the plan."""
     if not is_own_address(host.facts, ip):
-        return f"{ip} (which no interface has: a cloud or a router must forward it)"
+        return f"{ip} (a cloud's or a router's address, which no interface has)"
     interface = _find_interface(host.facts, ip)
     return f"{ip} ({interface})" if interface else ip
 
