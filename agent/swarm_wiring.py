@@ -195,6 +195,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
         partial(asyncio.to_thread, read_space, settings.data_root),
     )
     app.state.kept_logs = KeptLogsEnv(log_keeper, engine.containers.store.all)
+    app.state.find_blocking_chain = find_blocking_chain
     app.state.check_wireguard_support = engine.wireguard.check_support
     app.state.volume_meter = VolumeMeter(engine.containers.volumes.disk.usage, clock)
 

@@ -1,4 +1,4 @@
-"""Report third-party nftables rules on the host that block published ports, or the API's."""
+"""Report third-party nftables rules on the host that block published ports, or the node's own."""
 
 from __future__ import annotations
 
@@ -70,19 +70,19 @@ def find_blocked_ports(flows: set[PortFlow]) -> list[NodeProblem]:
     return problems
 
 
-async def find_blocking_chain(port: int) -> str:
-    """Return the chain that drops connections to a local TCP port; "" if none is known to."""
+async def find_blocking_chain(port: int, protocol: str = "tcp") -> str:
+    """Return the chain that drops connections to a local port; "" if none is known to."""
     # The check is only advice, so rules that change meanwhile or have another form end it.
     with suppress(SkepError, LookupError, TypeError, ValueError, AttributeError):
-        return await asyncio.to_thread(read_blocking_chain, port)
+        return await asyncio.to_thread(read_blocking_chain, port, protocol)
     return ""
 
 
-def read_blocking_chain(port: int) -> str:
+def read_blocking_chain(port: int, protocol: str) -> str:
     """Search this thread's network namespace for such a chain. Errors: FirewallFailed."""
     with closing(NftContext()) as context:
         for chain in select_input_chains(json.loads(context.run("list chains", as_json=True))):
-            if drops_port(chain, cache(partial(_list_rules, context, chain)), port):
+            if drops_port(chain, cache(partial(_list_rules, context, chain)), port, protocol):
                 return f"{chain['family']} {chain['table']} {chain['name']}"
     return ""
 

@@ -1,4 +1,4 @@
-"""Find the host's nftables chain that drops all new connections to a local TCP port.
+"""Find the host's nftables chain that drops all new connections to a local TCP or UDP port.
 
 A rule with a condition that is not understood, such as a source address, may or may not match. A
 chain counts only if it drops the connection in every case. Source: libnftables-json(5).
@@ -17,7 +17,7 @@ ListRules = Callable[[str], Sequence[Sequence[_Json]]]
 """Returns the rules of a chain in the same table, each as its statements."""
 
 _MAX_DEPTH: Final = 16  # the kernel's limit
-_OTHER_PROTOCOLS: Final = frozenset({"udp", "icmp", "icmpv6", "igmp", "esp", "ah"})
+_PROTOCOLS: Final = frozenset({"tcp", "udp", "icmp", "icmpv6", "igmp", "esp", "ah"})
 # iptables' matches are opaque. Without other conditions, these select established connections.
 _STATE_MATCHES: Final = frozenset({"conntrack", "state"})
 
@@ -40,9 +40,9 @@ def select_input_chains(listing: _Json) -> list[_Json]:
     ]
 
 
-def drops_port(chain: _Json, list_rules: ListRules, port: int) -> bool:
+def drops_port(chain: _Json, list_rules: ListRules, port: int, protocol: str) -> bool:
     """Return whether a base chain drops every new connection to a port from other machines."""
-    verdicts = _list_verdicts(chain["name"], list_rules, PortFlow("tcp", port, port), 0)
+    verdicts = _list_verdicts(chain["name"], list_rules, PortFlow(protocol, port, port), 0)
     is_accepted_by_policy = _Verdict.RETURN in verdicts and chain.get("policy") != "drop"
     return _Verdict.ACCEPT not in verdicts and not is_accepted_by_policy
 
@@ -78,7 +78,7 @@ def _read_verdicts(statements: _Json) -> set[_Verdict]:
 
 def _never_matches(rule: Sequence[_Json], flow: PortFlow) -> bool:
     matches = [statement["match"] for statement in rule if "match" in statement]
-    if any(excludes_flow(m, flow, flow.published) or _is_other_traffic(m) for m in matches):
+    if any(excludes_flow(m, flow, flow.published) or _is_other_traffic(m, flow) for m in matches):
         return True
     if not matches and (opaque := _list_opaque_matches(rule)):
         return opaque <= _STATE_MATCHES
@@ -90,15 +90,15 @@ def _lacks_new_state(data: object) -> bool:
     return isinstance(data, Mapping) and all("new" not in str(key) for key, _ in data["set"])
 
 
-def _is_other_traffic(match: _Json) -> bool:
+def _is_other_traffic(match: _Json, flow: PortFlow) -> bool:
     left, right = match["left"], match["right"]
     if not isinstance(left, Mapping) or match["op"] not in ("==", "in"):
         return False
     payload = left.get("payload", {})
-    if payload.get("protocol") in _OTHER_PROTOCOLS or payload.get("protocol") == "ip6":
+    if payload.get("protocol") in _PROTOCOLS - {flow.protocol} or payload.get("protocol") == "ip6":
         return True
     if payload.get("field") == "protocol":
-        return isinstance(right, str) and right != "tcp"
+        return isinstance(right, str) and right != flow.protocol
     if left == {"ct": {"key": "status"}}:
         return bool(right == "dnat")
     return get_matched_field(match) == "interface" and str(right).startswith("skep")

@@ -35,6 +35,7 @@ _AUDIT_PARAMETERS = {
     **SEARCH_PARAMETERS,
     "manager": (bool, "Include the records of the node's manager."),
 }
+_DATA_PATH_PORT = {"dataPathPort": (int, "Check the node's firewall for this UDP port.")}
 
 
 @router.get("/skep/health", openapi_extra=describe(NodeDiagnosis))
@@ -79,14 +80,16 @@ async def _check_local_manager(env: SwarmEnv) -> list[NodeProblem]:
     return []
 
 
-@router.get("/skep/wireguard", openapi_extra=describe(WireGuardSupport))
-async def get_wireguard_support(request: Request) -> JsonResponse:
-    """Show whether this node can run WireGuard. Managers ask before they switch it on."""
+@router.get("/skep/wireguard", openapi_extra=describe(WireGuardSupport, query=_DATA_PATH_PORT))
+async def get_wireguard_support(request: Request, query: Query) -> JsonResponse:
+    """Show whether this node can do with and without WireGuard. Managers ask before a switch."""
+    state, problem, port = request.app.state, "", query.integer("dataPathPort")
     try:
-        await request.app.state.check_wireguard_support()
+        await state.check_wireguard_support()
     except SkepError as error:
-        return JsonResponse(WireGuardSupport(Problem=error.message))
-    return JsonResponse(WireGuardSupport())
+        problem = error.message
+    chain = await state.find_blocking_chain(port, "udp") if port else ""
+    return JsonResponse(WireGuardSupport(Problem=problem, IsDataPathBlocked=bool(chain)))
 
 
 @router.get("/skep/audit", openapi_extra=describe(AuditPage, query=_AUDIT_PARAMETERS))

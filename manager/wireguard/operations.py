@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -12,11 +12,13 @@ from manager.raft.proposals import NotLeader
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import Node
 from manager.state.refs import get_cluster
 from manager.tunnel.broadcast import select_nodes
 from manager.wireguard.core.members import change_member
-from manager.wireguard.core.reports import Observed
-from manager.wireguard.core.settings import check_wireguard_labels
+from manager.wireguard.core.progress import list_indirect
+from manager.wireguard.core.reports import Observed, list_members
+from manager.wireguard.core.settings import check_disable, check_wireguard_labels
 from manager.wireguard.core.status import build_status
 from skep.api.errors import Conflict
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
@@ -50,6 +52,19 @@ async def enable(env: WireGuardEnv, port: int | None) -> None:
         _set_labels(tx, cluster, labels)
 
     await env.store.update(change)
+
+
+async def check_direct_paths(env: WireGuardEnv, blocked: Sequence[Node]) -> None:
+    """Refuse to switch WireGuard off if that is known to cut nodes off.
+
+    blocked:  the nodes whose own firewalls drop the overlay networks' port.
+    Errors:  Conflict, NotLeader.
+    """
+    view = await env.store.read_current()
+    if (observed := env.observe_wireguard()) is None:
+        raise NotLeader
+    relayed = [m.node for m in list_indirect(list_members(view.nodes.scan()), observed)]
+    check_disable(get_cluster(view.clusters), relayed, blocked)
 
 
 async def disable(env: WireGuardEnv) -> None:

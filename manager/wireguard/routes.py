@@ -10,6 +10,7 @@ from manager.reporting.finding import join_escaped_names
 from manager.routing.dependencies import Query, get_cluster_env
 from manager.state.objects.node import Node
 from manager.state.queries.wireguard import get_wireguard_phase
+from manager.state.refs import get_cluster
 from manager.tunnel.broadcast import call_nodes
 from manager.wireguard import operations
 from manager.wireguard.core.members import needs_interface
@@ -32,6 +33,7 @@ router = APIRouter()
 _SUPPORT_TIMEOUT_S: Final = 5.0
 _MAX_PROBLEMS: Final = 5
 _PORT: Final = {"port": (int, "The UDP port on every node; by default that of the swarm's label.")}
+_FORCE: Final = {"force": (bool, "Also if nodes are known not to reach each other without it.")}
 _NODE: Final = {"node": (str, "Only the node with this name or id; may be repeated.")}
 
 
@@ -53,9 +55,15 @@ async def post_wireguard_enable(request: Request, env: Env, query: Query) -> Jso
     return JsonResponse(await operations.inspect(env))
 
 
-@router.post("/cluster/wireguard/disable", openapi_extra=describe(WireGuardStatus))
-async def post_wireguard_disable(env: Env) -> JsonResponse:
+@router.post("/cluster/wireguard/disable", openapi_extra=describe(WireGuardStatus, query=_FORCE))
+async def post_wireguard_disable(request: Request, env: Env, query: Query) -> JsonResponse:
     """Stop encrypting the traffic between the nodes."""
+    view = env.store.view()
+    if get_wireguard_phase(view).carries_traffic and not query.strict_boolean("force"):
+        port, nodes = get_cluster(view.clusters).data_path_port, view.nodes.scan()
+        answers = await _ask_nodes(request, [*filter(needs_interface, nodes)], port)
+        blocked = [node for node, support in answers if support.IsDataPathBlocked]
+        await operations.check_direct_paths(env, blocked)
     await operations.disable(env)
     return JsonResponse(await operations.inspect(env))
 
@@ -70,18 +78,30 @@ async def post_wireguard_rotate(env: Env, query: Query) -> JsonResponse:
 async def _check_support(request: Request, nodes: list[Node]) -> None:
     """Refuse if a node cannot run WireGuard. The switch itself waits for nodes that are silent."""
     names_by_problem: dict[str, list[str]] = {}
-
-    def record(node: Node, support: WireGuardSupport) -> None:
-        if support.Problem:
-            names_by_problem.setdefault(sanitize_line(support.Problem), []).append(
-                node.display_name
-            )
-
-    principal = encode_principal(get_principal(request.scope))
-    head = RequestHead(method="GET", path="/skep/wireguard", principal=principal)
-    open_stream = request.app.state.open_stream
-    calls = call_nodes(open_stream, nodes, head, WireGuardSupport, record, _SUPPORT_TIMEOUT_S)
-    await cancel_on_disconnect(request, calls)
+    for node, support in await _ask_nodes(request, nodes):
+        if problem := sanitize_line(support.Problem):
+            names_by_problem.setdefault(problem, []).append(node.display_name)
     problems = [f"on {join_escaped_names(n)}: {text}" for text, n in names_by_problem.items()]
     if problems:
         raise Conflict(f"WireGuard cannot run {'; '.join(sorted(problems)[:_MAX_PROBLEMS])}")
+
+
+async def _ask_nodes(
+    request: Request, nodes: list[Node], data_path_port: int = 0
+) -> list[tuple[Node, WireGuardSupport]]:
+    """Return the answers of the nodes that give one."""
+    answers: list[tuple[Node, WireGuardSupport]] = []
+
+    def record(node: Node, support: WireGuardSupport) -> None:
+        answers.append((node, support))
+
+    head = RequestHead(
+        method="GET",
+        path="/skep/wireguard",
+        query=f"dataPathPort={data_path_port}".encode(),
+        principal=encode_principal(get_principal(request.scope)),
+    )
+    open_stream = request.app.state.open_stream
+    calls = call_nodes(open_stream, nodes, head, WireGuardSupport, record, _SUPPORT_TIMEOUT_S)
+    await cancel_on_disconnect(request, calls)
+    return answers

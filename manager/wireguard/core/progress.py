@@ -50,6 +50,13 @@ def iter_unreachable_pairs(
                 yield members[node_id], members[peer_id]
 
 
+def list_indirect(members: Members, observed: Observed) -> list[Member]:
+    """Return the members that may carry traffic, and reach another one only through a relay."""
+    up = {id_: member for id_, member in members.items() if not member.is_down}
+    reports = ((member, observed.get_report(id_)) for id_, member in up.items())
+    return [member for member, report in reports if report and report.RelayedPeers.keys() & up]
+
+
 def is_connected(members: Members, observed: Observed) -> bool:
     """Return whether all members that may carry traffic know each other, and reach each other."""
     version = max(observed.settings_version, observed.key_version)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from manager.reporting.finding import join_escaped_names
 from manager.state.objects.cluster import Cluster
@@ -37,6 +37,24 @@ def check_port(labels: Labels, cluster: Cluster) -> None:
         raise Conflict(
             "WireGuard's port cannot change while traffic uses it: run `skep wireguard disable`, "
             f"and then `skep wireguard enable --port {port}`"
+        )
+
+
+def check_disable(cluster: Cluster, relayed: Sequence[Node], blocked: Sequence[Node]) -> None:
+    """Refuse to switch WireGuard off while nodes need a relay, or block VXLAN. Errors: Conflict."""
+    port = cluster.data_path_port
+    obstacles = (
+        (relayed, "a relay is needed for {}"),
+        (blocked, f"UDP port {port} is closed in the firewall of {{}}"),
+    )
+    if reasons := [
+        text.format(join_escaped_names(sorted(node.display_name for node in nodes)))
+        for nodes, text in obstacles
+        if nodes
+    ]:
+        raise Conflict(
+            f"nodes would be cut off without WireGuard, so it stays on: {'; '.join(reasons)}. "
+            f"Let all nodes reach each other directly on UDP port {port}, or add --force"
         )
 
 

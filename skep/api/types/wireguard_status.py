@@ -53,6 +53,11 @@ class WireGuardStatus(Struct, frozen=True, kw_only=True):
 
 
 class WireGuardSupport(Struct, frozen=True, kw_only=True):
-    """Whether a node can run WireGuard. `Problem` says what it lacks; it is "" if it can."""
+    """Whether a node can switch WireGuard on and off.
+
+    Problem:            what it lacks to run WireGuard; "" if nothing.
+    IsDataPathBlocked:  its own firewall drops the overlay networks' packets outside WireGuard.
+    """
 
     Problem: str = ""
+    IsDataPathBlocked: bool = False

@@ -9,10 +9,13 @@ from datetime import datetime
 
 from skep.api.errors import InvalidArgument
 from skep.api.labels.table.wireguard import WIREGUARD_PORT
+from skep.api.types.overview import FindingLevel
 from skep.api.types.wireguard import WireGuardPhase
 from skep.api.types.wireguard_status import WireGuardNodeStatus, WireGuardStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
+from skep.client.connection.node import fetch_node_problems
+from skep.client.core.diagnosis import is_tunnel_finding
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_object
 from skep.client.output.progress import Progress
@@ -110,6 +113,9 @@ def _enable(args: argparse.Namespace) -> ExitCode:
 
 def _add_disable_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument(
+        "--force", action="store_true", help="switch it off even if that cuts nodes off"
+    )
     _add_wait_arguments(parser)
 
 
@@ -120,14 +126,30 @@ def _disable(args: argparse.Namespace) -> ExitCode:
         if status.Phase.carries_traffic:
             print_warning(
                 "traffic between nodes will be sent in the clear, and every node must reach every "
-                "other directly: nodes behind NAT or a firewall will be cut off"
+                "other directly"
             )
         if not can_ask():
             raise InvalidArgument("nothing was changed: there is no terminal to ask, so add --yes")
         if not ask("Turn WireGuard off?"):
             raise InvalidArgument("nothing was changed")
-    status = api.post(f"{_PATH}/disable", WireGuardStatus)
-    return _wait(args, api, status, "the switch continues")
+    should_verify = status.IsEnabled and status.Phase.carries_traffic and not args.force
+    query = {"force": 1 if args.force else None}
+    status = api.post(f"{_PATH}/disable", WireGuardStatus, query=query)
+    exit_code = _wait(args, api, status, "the switch continues")
+    if exit_code is ExitCode.OK and should_verify and not args.detach:
+        return _verify_direct_paths(args, api)
+    return exit_code
+
+
+def _verify_direct_paths(args: argparse.Namespace, api: ApiClient) -> ExitCode:
+    """Switch WireGuard on again if a tunnel fails: no node sees a provider's firewall before."""
+    findings = filter(is_tunnel_finding, fetch_node_problems(api, should_probe_paths=True))
+    if not (faults := [f.Message for f in findings if f.Level is FindingLevel.ERROR]):
+        return ExitCode.OK
+    print_warnings([*faults, "nodes are cut off without WireGuard, so it is switched on again"])
+    status = api.post(f"{_PATH}/enable", WireGuardStatus)
+    _wait(args, api, status, "the switch continues")
+    return ExitCode.FAILED
 
 
 def _add_rotate_arguments(parser: argparse.ArgumentParser) -> None:
@@ -190,7 +212,8 @@ ENABLE = Command(
     run=_enable,
 )
 DISABLE = Command(
-    description="Stop encrypting the traffic between nodes, or cancel a switch that waits.",
+    description="Stop encrypting the traffic between nodes, or cancel a switch that waits. "
+    "WireGuard stays on if the nodes do not reach each other without it.",
     examples=("skep wireguard disable", "skep wireguard disable --yes"),
     add_arguments=_add_disable_arguments,
     run=_disable,

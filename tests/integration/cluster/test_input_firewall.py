@@ -1,4 +1,4 @@
-"""Rules of real firewalls are named only if they drop every connection to the API's port."""
+"""Rules of real firewalls are named only if they drop every connection to a port."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-_CHECK = "from agent.adapters.host_firewall import read_blocking_chain as f; print(f(2376))"
+_CHECK = 'from agent.adapters.host_firewall import read_blocking_chain as f; print(f({}, "{}"))'
 _UFW = """
 iptables-nft -P INPUT DROP; iptables-nft -N before; iptables-nft -N local; iptables-nft -N user
 iptables-nft -A INPUT -j before
@@ -25,6 +25,11 @@ def nft(policy, rules):
     return f"nft 'table inet t {{ chain c {{ {hook}; {rules}; }}; }}'"
 
 
+def find_chain(setup, port, protocol):
+    script = f"{setup}\n{sys.executable} -c '{_CHECK.format(port, protocol)}'"
+    return subprocess.check_output(["unshare", "--net", "sh", "-ec", script], text=True).strip()
+
+
 @pytest.mark.parametrize(
     ("setup", "chain"),
     [
@@ -40,8 +45,17 @@ def nft(policy, rules):
     ],
 )
 def test_chain_is_named_if_it_blocks_the_port(setup, chain):
-    script = f"{setup}\n{sys.executable} -c '{_CHECK}'"
+    assert find_chain(setup, 2376, "tcp") == chain
 
-    output = subprocess.check_output(["unshare", "--net", "sh", "-ec", script], text=True)
 
-    assert output.strip() == chain
+@pytest.mark.parametrize(
+    ("setup", "chain"),
+    [
+        (_UFW + "iptables-nft -A user -p udp --dport 51820 -j ACCEPT", "ip filter INPUT"),
+        (_UFW + "iptables-nft -A user -p udp --dport 4789 -s 192.0.2.0/24 -j ACCEPT", ""),
+        (nft("drop", "tcp dport 4789 accept; iifname skepwg0 accept"), "inet t c"),
+        (nft("drop", "ip protocol udp accept"), ""),
+    ],
+)
+def test_chain_is_named_if_it_blocks_a_udp_port(setup, chain):
+    assert find_chain(setup, 4789, "udp") == chain

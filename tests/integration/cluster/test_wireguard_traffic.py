@@ -3,7 +3,7 @@
 import random
 import shutil
 import socket
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -34,12 +34,15 @@ from tests.integration.cluster.test_overlay import (
 from tests.integration.cluster.test_tasks import container_of, host_of
 from tests.integration.node.overlay_harness import in_namespace
 from tests.integration.node.packet_capture import ESP_UNSUPPORTED_REASON, capture_packets
+from tests.manual import shell
 from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.timeout(400),
     pytest.mark.skipif(shutil.which("wg") is None, reason="needs wireguard-tools"),
 ]
+
+_MARKERS = {b"marker 1", b"marker 2"}
 
 
 def start_web(hosts, *network_options):
@@ -79,7 +82,19 @@ def transfer_image_and_volume(manager, source, target, name):
     assert Path(target.get(f"/volumes/{name}")["Mountpoint"], "rows").read_bytes() == content
 
 
-def assert_first_large_datagram_arrives(hosts, sender, receiver):
+def send_between_markers(client, server, payload):
+    """Send a datagram between two small ones; return those that arrive."""
+    first, last = _MARKERS
+    for datagram in (first, payload, last):
+        client.sendto(datagram, server.getsockname())
+    received = set()
+    with suppress(TimeoutError):
+        while len(received) < 3:
+            received.add(server.recv(2048))
+    return received
+
+
+def assert_first_large_datagram_arrives(hosts, sender, receiver, is_relayed=False):
     """Send on each of the receiver's overlay addresses, of which `ingress` has one for IPv6."""
     payload = random.randbytes(1420)
 
@@ -95,14 +110,21 @@ def assert_first_large_datagram_arrives(hosts, sender, receiver):
                 with open_socket(receiver, family) as server, open_socket(sender, family) as client:
                     server.settimeout(10)
                     server.bind((address, 0))
-                    client.sendto(payload, server.getsockname())
-                    assert server.recv(2048) == payload
+                    received = send_between_markers(client, server, payload)
+                    # A relayed node tries the direct path now and then, which loses all packets.
+                    if is_relayed and not received >= _MARKERS:
+                        received = send_between_markers(client, server, payload)
+                    assert received == {payload, *_MARKERS}
 
 
 def is_peer_port_open(client, host):
     with in_namespace(host_netns(client), socket.socket) as connection:
         connection.settimeout(3)
         return connection.connect_ex((host.address, 2378)) == 0
+
+
+def is_encrypted(manager):
+    return manager.skep("wireguard", "status", "--format", "{{.IsEncrypted}}").strip() == "true"
 
 
 def list_starts(hosts, tasks):
@@ -160,13 +182,39 @@ def test_workers_with_one_private_address_behind_two_routers_work_together():
             tasks = start_web(hosts)
             transfer_image_and_volume(manager, first, second, "relayed")
             for sender, receiver in (1, 2), (0, 1), (2, 0):
-                assert_first_large_datagram_arrives(hosts, tasks[sender], tasks[receiver])
+                is_relayed = 0 not in (sender, receiver)
+                assert_first_large_datagram_arrives(
+                    hosts, tasks[sender], tasks[receiver], is_relayed
+                )
             wait_until_doctor_passes(hosts)
             # The manager also looks for the image's registry.
             assert [line for line in capture.take_findings() if "to port 53 " not in line] == []
+
+        refusal = shell.run(manager, "skep wireguard disable --yes", exit_code=1)
+        assert "a relay is needed for host1, host2;" in refusal
+        assert "UDP port 4789 is closed in the firewall of host0, host1, host2." in refusal
+        assert is_encrypted(manager)
 
         manager.docker("node", "promote", first.hostname, check=False)
         manager.docker("config", "create", "after-promotion", "-", stdin=b"written")
         assert "it has no vote" in manager.skep("status", check=False)
         manager.docker("node", "demote", first.hostname)
         wait_until_settled(hosts, 1)
+
+
+def test_disable_is_undone_if_a_router_keeps_the_nodes_apart():
+    with hosts_at_providers(
+        [Site(Provider.A), Site(Provider.B, Nat.MASQUERADE, "worker")]
+    ) as hosts:
+        manager = hosts[0]
+        for host in hosts:
+            host.network.load_firewall(host.number, ("udp", 4789))
+        create_wireguard_swarm(hosts)
+        tasks = start_web(hosts)
+
+        output = shell.run(manager, "skep wireguard disable --yes", exit_code=1)
+
+        assert "nodes are cut off without WireGuard, so it is switched on again" in output
+        assert is_encrypted(manager)
+        wait_for_all_answers(task_netns(hosts, tasks[0]), tasks)
+        assert "WireGuard is off" in manager.skep("wireguard", "disable", "--yes", "--force")

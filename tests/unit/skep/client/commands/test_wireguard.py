@@ -62,3 +62,11 @@ def test_disable_needs_consent(scripted_daemon, monkeypatch, flags, stdin, is_se
 
     assert main(["wireguard", "disable", "--detach", *flags]) == (0 if is_sent else 1)
     assert any("/disable" in request for request in scripted_daemon.requests) == is_sent
+
+
+@pytest.mark.parametrize(("flags", "query"), [([], ""), (["--force"], "?force=1")])
+def test_only_force_asks_the_managers_to_skip_their_checks(scripted_daemon, flags, query):
+    scripted_daemon.responses |= {PATH: ON, f"{PATH}/disable": {}}
+
+    assert main(["wireguard", "disable", "--detach", "--yes", *flags]) == 0
+    assert scripted_daemon.requests[-1].endswith(f"/disable{query}")
