@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from http.client import HTTPException, HTTPResponse
+from typing import cast
 from urllib.parse import urlsplit
 
 from skep.api.errors import InvalidArgument
@@ -37,7 +38,8 @@ def send(
     if len(body) > max_bytes:
         raise NoResponse(f"the response is larger than {max_bytes} bytes")
     is_relayed = urlsplit(url).scheme == "http" and bool(_select_proxy(url))
-    return OutboundResponse(response.status, response.headers, body, is_relayed)
+    received = cast("Mapping[str, str]", response.headers)  # a dict would heed the names' case
+    return OutboundResponse(response.status, received, body, is_relayed)
 
 
 @contextmanager
