@@ -1,4 +1,4 @@
-"""Write docs/label-reference.md from the table of labels."""
+"""Write docs/reference/labels.md from the table of labels."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Access, Label, Prerequisite
 from skep.client.label_help import describe_label, format_title, group_by_topic
 
-PAGE = Path(__file__).parents[1] / "docs/label-reference.md"
+PAGE = Path(__file__).parents[1] / "docs/reference/labels.md"
 _FEW_LABELS = 3
 _INTRODUCTION = """\
 <!-- Written by `python packaging/label_reference.py` from skep/api/labels/table/. Do not edit. -->

@@ -1,1 +1,1 @@
-"""Skep's tests; docs/development.md describes the directories."""
+"""Skep's tests; docs/contributing/development.md describes the directories."""

@@ -5,7 +5,7 @@ error goes to stderr after `ERROR_PREFIX`, and the exit code is 1. Python does n
 bytecode, so this file stays small.
 
 After a package upgrade, the running daemon starts the new version of this file. Its path, the
-workers' names and their protocols must therefore stay compatible (docs/formats.md).
+workers' names and their protocols must therefore stay compatible (docs/reference/formats.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# What `helm install` takes; values.schema.json refuses anything else. docs/kubernetes.md is the manual.
+# What `helm install` takes; values.schema.json refuses anything else. docs/reference/kubernetes.md is the manual.
 image:
   # Built by packaging/image/Dockerfile and pushed where your nodes pull from.
   repository: skep
@@ -58,7 +58,7 @@ agents:
   # On the machines: images, containers and volumes; the daemon's socket.
   dataRoot: /var/lib/skep
   runRoot: /run/skep
-  # Keys of daemon.json, see docs/configuration.md.
+  # Keys of daemon.json, see docs/reference/configuration.md.
   config: {}
   resources:
     requests: {cpu: 100m, memory: 256Mi}
@@ -95,7 +95,7 @@ serviceMonitor:
   interval: 30s
   labels: {}
 
-# Alert rules, and a ConfigMap for Grafana's sidecar. Both need serviceMonitor: docs/prometheus.md.
+# Alert rules, and a ConfigMap for Grafana's sidecar. Both need serviceMonitor: docs/reference/prometheus.md.
 prometheusRule:
   enabled: false
   labels: {}

@@ -1,4 +1,4 @@
-"""WireGuard between the nodes: the leader's part. docs/wireguard.md describes the feature.
+"""WireGuard between the nodes: the leader's part. See docs/reference/wireguard.md.
 
     routes.py ──► the swarm's labels ──┐
                                        ▼

@@ -2,7 +2,7 @@
 
 An upgraded cluster stays at the level of its previous release until an operator changes the level.
 A gated change applies only at or above the level that introduced it. The code,
-`skep upgrade --check` and docs/compatibility-levels.md all take the changes from this table.
+`skep upgrade --check` and docs/reference/upgrade-notes.md all take the changes from this table.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The format versions of this release's files and of the cluster's state.
 
-`docs/formats.md` describes them. Every release can read all earlier versions.
+`docs/reference/formats.md` describes them. Every release can read all earlier versions.
 `skep upgrade` of other releases reads `CLUSTER_SCHEMA` and `FILES` by name: do not rename them.
 """
 

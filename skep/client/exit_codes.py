@@ -1,4 +1,4 @@
-"""The exit codes of all commands. docs/cli.md explains them to users."""
+"""The exit codes of all commands. docs/reference/cli.md explains them to users."""
 
 from __future__ import annotations
 

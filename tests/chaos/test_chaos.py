@@ -1,4 +1,4 @@
-"""The shop under steady requests, through seeded operations and faults. See docs/development.md."""
+"""The shop under steady requests, through seeded operations and faults. See development.md."""
 
 import os
 import random

@@ -1,4 +1,4 @@
-"""docs/stacks.md on three nodes, with a real Traefik and a real Redis."""
+"""docs/reference/stacks.md on three nodes, with a real Traefik and a real Redis."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Format compatibility: this version reads earlier releases' data, and both read node messages.
 
 To fix a failure here: a field that is stored or sent may be added, with a default; it is never
-removed, renamed or given another type. See docs/formats.md.
+removed, renamed or given another type. See docs/reference/formats.md.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from skep.process.sqlite import migrate, open_database
 from tests.formats.shapes import FORMATS, Shape, shape_of
 
 RELEASES = sorted((Path(__file__).parents[1] / "data" / "formats").glob("*.txt"))
-FORMATS_PAGE = Path(__file__).parents[2] / "docs" / "formats.md"
+FORMATS_PAGE = Path(__file__).parents[2] / "docs/reference/formats.md"
 
 # The version of each format in the code; the docs and the upgrade check must agree with it.
 VERSIONS: Mapping[str, int] = {

@@ -19,7 +19,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PAGES = {page.name: page for page in (*sorted(ROOT.glob("docs/*.md")), ROOT / "README.md")}
+PAGES = {
+    page.name: page
+    for page in (
+        *sorted(ROOT.glob("docs/*/*.md")),
+        *ROOT.glob("docs/benchmarks.md"),
+        ROOT / "README.md",
+    )
+    if page.parent.name != "decisions"
+}
 
 _BLOCK = re.compile(
     r"^(?: *<!-- (?:example: (?P<name>\S+)|not run: (?P<reason>.+?)) -->\n)?"

@@ -1,4 +1,4 @@
-"""docs/access.md and docs/roles.md on three nodes: two teams and a CI job, with plain `docker`.
+"""teams.md and roles.md on three nodes: two teams and a CI job, with plain `docker`.
 
 The tests share one cluster, and each continues from the state that the previous one left.
 """
@@ -34,7 +34,7 @@ class Laptop:
         self.directory = self.host.root / self.name
         self.directory.mkdir()
         self.variables["CA_FINGERPRINT"] = self.host.get("/cluster/tls")["Fingerprint"]
-        (self.directory / "compose.yaml").write_text(example("access.md", "compose.yaml"))
+        (self.directory / "compose.yaml").write_text(example("teams.md", "compose.yaml"))
 
     def start(self, commands):
         variables = {"DOCKER_CONFIG": f"{self.directory}/docker", "no_proxy": "*", **self.variables}
@@ -54,9 +54,9 @@ def laptops(swarm):
     with run_issuer(PersonProvider, lan) as corp, run_issuer(JobIssuer, lan) as github:
         servers = {"sso.example.com": corp, "token.actions.githubusercontent.com": github}
         issuers = {f"https://{n}": f"{s.issuer}\n    ca-file: {s.ca}" for n, s in servers.items()}
-        (shell.home(manager) / "access.yaml").write_text(example("access.md", "policy", issuers))
-        shell.run(manager, example("access.md", "open"))
-        shell.run(manager, example("access.md", "apply"))
+        (shell.home(manager) / "access.yaml").write_text(example("teams.md", "policy", issuers))
+        shell.run(manager, example("teams.md", "open"))
+        shell.run(manager, example("teams.md", "apply"))
         corp.set_account("alice", ["shop"])
         alice = Laptop(manager, "alice", {"BROWSER": corp.build_browser("alice")})
         bob = Laptop(manager, "bob", {"PORT": "8100"})
@@ -75,13 +75,13 @@ def list_versions(manager, service):
 def test_people_log_in(laptops):
     alice, bob, _ = laptops
 
-    assert "corp:shop" in alice.run(example("access.md", "alice"))
-    assert "as bob" in bob.run(example("access.md", "bob"))
+    assert "corp:shop" in alice.run(example("teams.md", "alice"))
+    assert "as bob" in bob.run(example("teams.md", "bob"))
 
 
 def test_each_team_deploys_and_debugs_its_stack_on_the_workers(swarm, laptops):
     alice, bob, _ = laptops
-    deploy = example("access.md", "deploy")
+    deploy = example("teams.md", "deploy")
 
     started = alice.start(deploy), bob.start(deploy.replace("shop", "blog"))
     shop, blog = map(shell.finish, started)
@@ -141,23 +141,23 @@ def test_team_sees_nothing_of_the_other(laptops):
     ),
 )
 def test_team_cannot_leave_its_scope(laptops, number, reason):
-    command = example("access.md", "refused", {"node2": "host1"}).splitlines()[number]
+    command = example("teams.md", "refused", {"node2": "host1"}).splitlines()[number]
 
     assert reason in laptops[0].run(command, 1)
 
 
 def test_audit_log_tells_who_deployed_and_who_promoted(swarm, laptops):
     alice, bob, job = laptops
-    manager, rollout = swarm[0], example("access.md", "job")
+    manager, rollout = swarm[0], example("teams.md", "job")
     job.run(rollout)
     bob.run(rollout.partition("\n")[2].replace("shop", "blog"))
     assert list_versions(manager, "shop_web") == {"VERSION=1", "VERSION=2"}
 
-    assert "permission denied" in bob.run(example("access.md", "promote"), 1)
-    alice.run(example("access.md", "promote"))
-    bob.run(example("access.md", "promote", {"shop": "blog"}))
+    assert "permission denied" in bob.run(example("teams.md", "promote"), 1)
+    alice.run(example("teams.md", "promote"))
+    bob.run(example("teams.md", "promote", {"shop": "blog"}))
 
-    audit = shell.run(manager, example("access.md", "audit")).splitlines()[1:]
+    audit = shell.run(manager, example("teams.md", "audit")).splitlines()[1:]
     assert [line.split()[3:4] + line.split()[7:10] for line in audit] == [
         ["bob", "shop_web", "shop", "refused"],
         ["corp:alice", "shop_web", "shop", "succeeded"],
@@ -173,7 +173,7 @@ def test_removed_user_loses_open_streams_and_the_stack_keeps_running(swarm, lapt
     logs = bob.start("docker service logs --follow blog_web || true")
     assert "version" in logs.stdout.readline()
 
-    shell.run(manager, example("access.md", "remove"))
+    shell.run(manager, example("teams.md", "remove"))
 
     shell.finish(logs)
     assert "log in again" in bob.run("docker service ls", 1)

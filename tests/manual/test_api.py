@@ -1,4 +1,4 @@
-"""The example and the claims of docs/api.md, on three nodes."""
+"""The example and the claims of docs/reference/api.md, on three nodes."""
 
 from __future__ import annotations
 

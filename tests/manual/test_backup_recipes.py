@@ -1,4 +1,4 @@
-"""The recipes of docs/backup-recipes.md, each with its real database, on one node."""
+"""The recipes of docs/reference/backup-recipes.md, each with its real database, on one node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The examples of docs/backups.md, with restic and S3. The tests build on each other."""
+"""The examples of docs/reference/backups.md, with restic and S3. The tests build on each other."""
 
 import json
 

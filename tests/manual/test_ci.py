@@ -1,4 +1,4 @@
-"""The script of docs/ci.md, run by an unprivileged user on a machine outside the swarm."""
+"""The script of docs/guides/ci.md, run by an unprivileged user on a machine outside the swarm."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/disaster-recovery.md from its first command to its last, with PostgreSQL, restic and S3."""
+"""disaster-recovery.md from its first command to its last, with PostgreSQL, restic and S3."""
 
 import re
 import shutil

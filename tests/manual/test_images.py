@@ -1,4 +1,4 @@
-"""The examples of docs/images.md."""
+"""The examples of docs/reference/images.md."""
 
 import json
 from urllib.parse import quote

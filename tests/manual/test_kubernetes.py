@@ -1,4 +1,4 @@
-"""The examples of docs/kubernetes.md that need no Kubernetes."""
+"""The examples of docs/reference/kubernetes.md that need no Kubernetes."""
 
 from __future__ import annotations
 

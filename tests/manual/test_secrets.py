@@ -1,4 +1,4 @@
-"""The examples of docs/secrets.md, on three nodes."""
+"""The examples of docs/reference/secrets.md, on three nodes."""
 
 from __future__ import annotations
 
@@ -157,8 +157,8 @@ def test_stack_keeps_its_generated_value_until_the_format_changes(manager: Host)
 
 def test_label_block_deploys_the_same_stack_as_labels(manager: Host) -> None:
     idle = {"image: shop:1": "image: busybox\n    scale: 0"}
-    (shell.home(manager) / "block.yml").write_text(example("labels.md", "block", idle))
-    (shell.home(manager) / "labels.yml").write_text(example("labels.md", "labels", idle))
+    (shell.home(manager) / "block.yml").write_text(example("label-syntax.md", "block", idle))
+    (shell.home(manager) / "labels.yml").write_text(example("label-syntax.md", "labels", idle))
 
     shell.run(manager, "skep stack deploy --resolve-image never -c block.yml blocks")
 

@@ -1,4 +1,4 @@
-"""The last example of docs/secrets.md: rotate PostgreSQL's passwords through Vault, under load."""
+"""The last example of secrets.md: rotate PostgreSQL's passwords through Vault, under load."""
 
 from __future__ import annotations
 

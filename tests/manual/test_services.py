@@ -1,4 +1,4 @@
-"""The examples of docs/services.md, on three nodes."""
+"""The examples of docs/reference/services.md, on three nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/signed-images.md on three nodes, with the real cosign, notation, registry and docker.
+"""signed-images.md on three nodes, with the real cosign, notation, registry and docker.
 
 The tests share one cluster, and each continues from the state that the previous one left.
 """

@@ -62,7 +62,7 @@ def test_prune_frees_containers_and_images(hosts: Cluster) -> None:
     load_busybox([host])
     host.docker("create", "busybox")
 
-    shell.run(host, example("operations.md", "prune", {"prune ": "prune --force "}))
+    shell.run(host, example("recovery.md", "prune", {"prune ": "prune --force "}))
 
     assert (host.docker("ps", "-aq").stdout, host.docker("images", "-q").stdout) == ("", "")
 
@@ -78,7 +78,7 @@ def test_worker_leaves_and_joins_again(hosts: Cluster) -> None:
     manager, _, worker = hosts
     before = worker.info()["NodeID"]
 
-    shell.run(worker, example("operations.md", "leave"))
+    shell.run(worker, example("recovery.md", "leave"))
     join_as_printed(worker, manager, "worker")
 
     assert worker.info()["LocalNodeState"] == "active"
@@ -91,11 +91,11 @@ def test_remaining_manager_forces_a_new_cluster(hosts: Cluster) -> None:
     lost.crash()
     wait_until(lambda: is_leaderless(manager), "the loss of the quorum", 30)
 
-    shell.run(manager, example("operations.md", "force-new-cluster"))
+    shell.run(manager, example("recovery.md", "force-new-cluster"))
 
     assert configs(manager) == {"kept"}
     wait_for_node_state(manager, worker, "Ready")
-    assert example("swarm.md", "force-new-cluster") in example("operations.md", "force-new-cluster")
+    assert example("swarm.md", "force-new-cluster") in example("recovery.md", "force-new-cluster")
 
 
 def test_backup_is_restored_on_another_machine(hosts: Cluster) -> None:
@@ -104,7 +104,7 @@ def test_backup_is_restored_on_another_machine(hosts: Cluster) -> None:
     shutil.copytree(shell.home(manager), shell.home(other), dirs_exist_ok=True)
     manager.crash()
 
-    for commands in (example("swarm.md", "restore"), example("operations.md", "restore")):
+    for commands in (example("swarm.md", "restore"), example("recovery.md", "restore")):
         other.docker("swarm", "leave", "--force")
         shell.run(other, commands)
 

@@ -1,4 +1,4 @@
-"""Automatic unlocking as in docs/swarm.md, on three managers. The tests build on each other."""
+"""Automatic unlocking as in swarm.md, on three managers. The tests build on each other."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The examples of docs/vault.md about set-up, synced secrets and keys, with the real Vault.
+"""The examples of vault.md about set-up, synced secrets and keys, with the real Vault.
 
 Three managers; the commands run on the last, which is a follower. The tests build on each other.
 """

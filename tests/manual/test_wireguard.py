@@ -1,4 +1,4 @@
-"""The examples and promises of docs/wireguard.md, on three nodes. The tests build on each other."""
+"""The examples and promises of wireguard.md, on three nodes. The tests build on each other."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The real Keycloak, with a realm that follows the recipe of docs/providers.md."""
+"""The real Keycloak, with a realm that follows the recipe of docs/reference/providers.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Let a Vault trust a cluster's identity tokens, as docs/vault.md does."""
+"""Let a Vault trust a cluster's identity tokens, as docs/reference/vault.md does."""
 
 from __future__ import annotations
 

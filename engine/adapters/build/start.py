@@ -1,7 +1,7 @@
 """Compatibility entry point for the builder's file operations worker.
 
 A daemon of release 0.2.0 that is still running during an upgrade starts this file by its path.
-See docs/formats.md.
+See docs/reference/formats.md.
 """
 
 import sys

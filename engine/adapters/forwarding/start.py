@@ -1,4 +1,4 @@
-"""Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md."""
+"""Compatibility entry point for a running 0.2.0 daemon; see docs/reference/formats.md."""
 
 import sys
 

@@ -141,7 +141,7 @@ def _describe_error(error: OSError) -> str:
 
 
 if __name__ == "__main__":
-    # Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md.
+    # Compatibility entry point for a running 0.2.0 daemon; see docs/reference/formats.md.
     sys.path.insert(0, __file__.removesuffix("/engine/adapters/unpacking/worker.py"))
     if failure := main(sys.argv[1:]):
         _send_message(kind=failure.partition(" ")[0], error=failure.partition(" ")[2])

@@ -1,4 +1,4 @@
-# Alert rules for Skep. docs/prometheus.md has the scrape configuration, and explains each alert.
+# Alert rules for Skep. docs/reference/prometheus.md has the scrape configuration, and explains each alert.
 # Each cluster is one job, whose name starts with "skep".
 groups:
   - name: skep

@@ -40,7 +40,8 @@ class NetworkGone(FailedPrecondition):
 def describe_remedy(network: Network) -> str:
     """Return how to get more addresses on a network."""
     if network.spec.Ingress:
-        return 'create it again without --subnet ("Room in the ingress network" in docs/scale.md)'
+        page = '"Room in the ingress network" in docs/reference/scale.md'
+        return f"create it again without --subnet ({page})"
     return "move services to a network with a larger --subnet"
 
 

@@ -101,7 +101,7 @@ def load_stack(
 ) -> LoadedStack:
     """Read compose files; `-` is standard input. Errors: ComposeError.
 
-    Empty or None arguments fall back to Compose's defaults (docs/compose-files.md).
+    Empty or None arguments fall back to Compose's defaults (docs/reference/compose-files.md).
     fetch_settings: returns the settings of the stack with this name.
     builds_named_images: returns whether a service that has an `image` may be built.
     """

@@ -1,4 +1,4 @@
-"""The shop of docs/tutorial.md on three machines, and the checks that its data is whole."""
+"""The shop of migrations.md on three machines, and the checks that its data is whole."""
 
 import os
 import subprocess
@@ -128,6 +128,8 @@ def prepare_deployment(machine_class=Machine, sites=()):
     ):
         laptop = Path(folder)
         push_databases(registry.local)
-        (laptop / "compose.yaml").write_text(example("tutorial.md", "compose.yaml", registry.names))
-        (laptop / "users.sql").write_text(example("tutorial.md", "users.sql"))
+        (laptop / "compose.yaml").write_text(
+            example("migrations.md", "compose.yaml", registry.names)
+        )
+        (laptop / "users.sql").write_text(example("migrations.md", "users.sql"))
         yield Deployment(laptop, machines, registry)

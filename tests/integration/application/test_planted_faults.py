@@ -43,7 +43,7 @@ def shop():
         override = OVERRIDE.replace("HOME", shop.manager.hostname)
         (shop.laptop / "compose.override.yaml").write_text(override)
         shop.push("1")
-        shop.run(example("tutorial.md", "first"))
+        shop.run(example("migrations.md", "first"))
         for number in range(3):
             customer = Customer([shop.manager.address], first_number=(number + 1) * 10**6)
             stack.enter_context(customer.shop(shop.netns))

@@ -1,4 +1,4 @@
-"""A real Prometheus that scrapes test hosts, with the configuration of docs/prometheus.md."""
+"""A real Prometheus that scrapes test hosts, with the configuration of prometheus.md."""
 
 from __future__ import annotations
 

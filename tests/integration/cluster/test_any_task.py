@@ -1,4 +1,4 @@
-"""The docker command reaches a task on a worker through a follower, as docs/tasks.md describes."""
+"""The docker command reaches a task on a worker through a follower, as tasks.md describes."""
 
 from __future__ import annotations
 

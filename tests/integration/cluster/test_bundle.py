@@ -109,7 +109,7 @@ def test_bundle_has_all_nodes_and_no_marker(hosts, deployer, tmp_path):
     plant_markers_in_errors(manager)
     manager.skep("wireguard", "enable")
 
-    shell.run(manager, example("operations.md", "bundle"))
+    shell.run(manager, example("recovery.md", "bundle"))
 
     path = shell.home(manager) / "report.tar.gz"
     files = read_archive(path)

@@ -1,4 +1,4 @@
-"""The dashboard in Chromium, on two managers and a worker: docs/dashboard.md."""
+"""The dashboard in Chromium, on two managers and a worker: docs/reference/dashboard.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Containers, volumes and networks of two scopes on a cluster: docs/entitlements.md."""
+"""Containers, volumes and networks of two scopes on a cluster: docs/reference/entitlements.md."""
 
 from __future__ import annotations
 

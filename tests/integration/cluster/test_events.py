@@ -1,4 +1,4 @@
-"""`skep events` on real nodes, as docs/monitoring.md describes it."""
+"""`skep events` on real nodes, as docs/reference/monitoring.md describes it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The examples of docs/gateway-options.md, and a guarded port without its gateway."""
+"""The examples of docs/reference/gateway-options.md, and a guarded port without its gateway."""
 
 import re
 from base64 import b64encode

@@ -1,4 +1,4 @@
-"""Logs outlive their tasks on real nodes, as docs/logging.md describes it."""
+"""Logs outlive their tasks on real nodes, as docs/reference/logging.md describes it."""
 
 import json
 

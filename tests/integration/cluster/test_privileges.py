@@ -1,4 +1,4 @@
-"""docs/privileges.md on three nodes: a leader, a follower, and a worker with userns-remap."""
+"""privileges.md on three nodes: a leader, a follower, and a worker with userns-remap."""
 
 from __future__ import annotations
 

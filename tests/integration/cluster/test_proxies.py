@@ -1,4 +1,4 @@
-"""docs/proxies.md on two nodes, with real Traefik, nginx and HAProxy."""
+"""docs/reference/proxies.md on two nodes, with real Traefik, nginx and HAProxy."""
 
 from __future__ import annotations
 

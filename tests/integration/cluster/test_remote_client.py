@@ -1,4 +1,4 @@
-"""`skep` from another machine: docs/cli.md, through a follower's TLS port and a real sshd."""
+"""`skep` from another machine: cli.md, through a follower's TLS port and a real sshd."""
 
 from __future__ import annotations
 

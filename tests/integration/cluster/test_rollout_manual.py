@@ -1,4 +1,4 @@
-"""The examples of docs/rollouts.md on three nodes, with the docker command and Prometheus."""
+"""The examples of rollouts.md on three nodes, with the docker command and Prometheus."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`skep stack deploy` builds: docs/deploy-from-source.md, failures, and builds on another node."""
+"""`skep stack deploy` builds: deploy-from-source.md, failures, and builds on another node."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""`skep stack` on three managers: docs/stacks.md, a leader that dies, and Docker's own commands."""
+"""`skep stack` on three managers: stacks.md, a leader that dies, and Docker's own commands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A release fails as a whole, during its canary and after its deploy, as in docs/stacks.md."""
+"""A release fails as a whole, during its canary and after its deploy, as in stacks.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`skep top` and the usage metrics on real nodes, as docs/monitoring.md describes them."""
+"""`skep top` and the usage metrics on real nodes, as monitoring.md describes them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`skep status` and ordered logs on real nodes, as docs/monitoring.md describes them."""
+"""`skep status` and ordered logs on real nodes, as docs/reference/monitoring.md describes them."""
 
 from __future__ import annotations
 

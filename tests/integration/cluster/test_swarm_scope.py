@@ -1,4 +1,4 @@
-"""Services on macvlan, bridge and plugin networks, as docs/networks.md describes them."""
+"""Services on macvlan, bridge and plugin networks, as docs/reference/networks.md describes them."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The list of volumes and the reports about backups, as docs/monitoring.md describes them."""
+"""The list of volumes and the reports about backups, as monitoring.md describes them."""
 
 from __future__ import annotations
 

@@ -11,7 +11,9 @@ DOCS = Path(__file__).parents[3] / "docs"
 
 
 def test_every_key_of_daemon_json_is_documented() -> None:
-    documented = set(re.findall(r"`([a-z0-9-]+)`", (DOCS / "configuration.md").read_text()))
+    documented = set(
+        re.findall(r"`([a-z0-9-]+)`", (DOCS / "reference/configuration.md").read_text())
+    )
 
     assert set(KEYS) - documented == set()
 

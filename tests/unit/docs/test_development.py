@@ -18,7 +18,7 @@ def has_code(test: Path) -> bool:
 
 
 def test_each_unit_test_is_named_for_the_code_at_its_path() -> None:
-    """docs/development.md promises it."""
+    """docs/contributing/development.md promises it."""
     orphans = [str(test) for test in UNIT.rglob("test_*.py") if not has_code(test)]
 
     assert orphans == []

@@ -21,7 +21,7 @@ from skep.api.labels.value_types import (
     text,
 )
 
-AUTOSCALING: Final = Topic("autoscaling policies", "autoscaling.md", "skep.autoscale.")
+AUTOSCALING: Final = Topic("autoscaling policies", "reference/autoscaling.md", "skep.autoscale.")
 
 _MAX_LENGTH: Final = 4096
 _MIN_MEMORY_BYTES: Final = 2**20

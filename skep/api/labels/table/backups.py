@@ -19,7 +19,7 @@ from skep.api.labels.value_types import (
     text,
 )
 
-BACKUPS: Final = Topic("backups", "backups.md", "skep.backup.")
+BACKUPS: Final = Topic("backups", "reference/backups.md", "skep.backup.")
 
 _COUNTED_RULES: Final = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
 

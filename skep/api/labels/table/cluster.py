@@ -8,10 +8,10 @@ from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.table.privileges import IDENTITY
 from skep.api.labels.value_types import SECRET_OR_CONFIG, duration, or_off, text
 
-ACME_SETTINGS: Final = Topic("ACME settings", "gateway.md#https", "skep.acme.")
-JOIN_TOKENS: Final = Topic("join tokens that expire", "swarm.md#join-tokens-that-expire")
-MACHINES: Final = Topic("machines", "machines.md")
-STANDALONE_MANAGERS: Final = Topic("standalone managers", "swarm.md")
+ACME_SETTINGS: Final = Topic("ACME settings", "reference/gateway.md#https", "skep.acme.")
+JOIN_TOKENS: Final = Topic("join tokens that expire", "reference/swarm.md#join-tokens-that-expire")
+MACHINES: Final = Topic("machines", "reference/machines.md")
+STANDALONE_MANAGERS: Final = Topic("standalone managers", "reference/swarm.md")
 
 # An empty value counts as no label, because `skep cluster label` cannot remove labels.
 ACME_DIRECTORY: Final = Label(

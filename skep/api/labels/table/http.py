@@ -23,7 +23,7 @@ from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, MAX_HTTP_PORTS, HostRule
 
 T = TypeVar("T")
 
-HTTP: Final = Topic("HTTP routes", "gateway.md", "skep.http.")
+HTTP: Final = Topic("HTTP routes", "reference/gateway.md", "skep.http.")
 ACME: Final = "acme"
 
 _MAX_LENGTH: Final = 4096

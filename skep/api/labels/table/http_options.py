@@ -26,7 +26,7 @@ from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, HostRule
 from skep.api.types.http_options import HEADER_NAME_PATTERN, RateLimit
 from skep.process.times import DAY_NS, SECOND_NS
 
-HTTP_OPTIONS: Final = Topic("HTTP options", "gateway-options.md")
+HTTP_OPTIONS: Final = Topic("HTTP options", "reference/gateway-options.md")
 
 _MAX_LENGTH: Final = 4096
 _MAX_BODY_BYTES: Final = 2**50

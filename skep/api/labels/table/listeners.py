@@ -9,7 +9,9 @@ from skep.api.labels.table.http import HTTP_HOST, HTTP_TRUSTED_PROXIES
 from skep.api.labels.value_types import MAX_PORT, ValueType, integer, match, sequence
 from skep.api.types.gateway import HTTPS_PORT
 
-LISTENERS: Final = Topic("gateway settings", "proxies.md#a-load-balancer-in-front", "skep.gateway.")
+LISTENERS: Final = Topic(
+    "gateway settings", "reference/proxies.md#a-load-balancer-in-front", "skep.gateway."
+)
 
 _MAX_LENGTH: Final = 4096
 

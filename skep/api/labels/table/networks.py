@@ -25,9 +25,9 @@ from skep.api.labels.value_types import (
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.services import ServiceSpec
 
-PUBLISHED_PORTS: Final = Topic("settings of published ports", "networks.md")
-NAMES: Final = Topic("names of starting tasks", "compose-files.md#names")
-OVERLAYS: Final = Topic("overlay networks", "networks.md")
+PUBLISHED_PORTS: Final = Topic("settings of published ports", "reference/networks.md")
+NAMES: Final = Topic("names of starting tasks", "reference/compose-files.md#names")
+OVERLAYS: Final = Topic("overlay networks", "reference/networks.md")
 
 Subnet = IPv4Network | IPv6Network
 

@@ -11,8 +11,8 @@ from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
 from skep.api.labels.table.rollouts import STORED_OFF_WORDS
 from skep.api.labels.value_types import SECRET_NAME, URL, choice, or_off
 
-NOTIFICATIONS: Final = Topic("notifications", "rollouts.md#notifications")
-ALERTS: Final = Topic("notifications about problems", "notifications.md")
+NOTIFICATIONS: Final = Topic("notifications", "reference/rollouts.md#notifications")
+ALERTS: Final = Topic("notifications about problems", "reference/notifications.md")
 
 
 def _require_either(address: Label[str], secret: Label[str]) -> Prerequisite:

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from skep.api.labels.row import Access, Label, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import BOOLEAN, ValueType, duration, sequence, text
 
-PRIVILEGES: Final = Topic("privileges of services", "privileges.md", "skep.host.")
-SOCKETS: Final = Topic("limited sockets", "privileges.md#limited-sockets", "skep.socket.")
-IDENTITY: Final = Topic("identity tokens", "identity.md")
+PRIVILEGES: Final = Topic("privileges of services", "reference/privileges.md", "skep.host.")
+SOCKETS: Final = Topic("limited sockets", "reference/privileges.md#limited-sockets", "skep.socket.")
+IDENTITY: Final = Topic("identity tokens", "reference/identity.md")
 
 RESERVED_DEVICES: Final = "reserved"
 """An entry of `HOST_DEVICES`: the devices named by the task's generic resource reservations."""

@@ -24,8 +24,8 @@ from skep.api.labels.value_types import (
 )
 from skep.api.types.stacks import NAMESPACE_LABEL
 
-ROLLOUTS: Final = Topic("rollouts", "rollouts.md", "skep.rollout.")
-AUTOMATIC_ROLLBACKS: Final = Topic("automatic rollbacks", "stacks.md")
+ROLLOUTS: Final = Topic("rollouts", "reference/rollouts.md", "skep.rollout.")
+AUTOMATIC_ROLLBACKS: Final = Topic("automatic rollbacks", "reference/stacks.md")
 
 FULL_SHARE: Final = 100
 # Sentinel values for the number of canary tasks. The label value `match` keeps that number

@@ -26,13 +26,17 @@ from skep.api.signals import parse_signal
 from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS
 
-VERSIONS: Final = Topic("new versions of secrets and configs", "secrets.md#versions")
-EXPIRY: Final = Topic("expiry dates", "secrets.md#expiry")
-GENERATED: Final = Topic("generated secrets", "secrets.md#generated-secrets", "skep.generate.")
-RELOADS: Final = Topic(
-    "changes without a restart", "secrets.md#change-without-a-restart", "skep.secrets."
+VERSIONS: Final = Topic("new versions of secrets and configs", "reference/secrets.md#versions")
+EXPIRY: Final = Topic("expiry dates", "reference/secrets.md#expiry")
+GENERATED: Final = Topic(
+    "generated secrets", "reference/secrets.md#generated-secrets", "skep.generate."
 )
-VARIABLES: Final = Topic("secret variables", "secrets.md#environment-variables", "skep.secrets.")
+RELOADS: Final = Topic(
+    "changes without a restart", "reference/secrets.md#change-without-a-restart", "skep.secrets."
+)
+VARIABLES: Final = Topic(
+    "secret variables", "reference/secrets.md#environment-variables", "skep.secrets."
+)
 
 KEEP_ALL: Final = sys.maxsize
 MIN_RENEWAL_NS: Final = 5 * SECOND_NS

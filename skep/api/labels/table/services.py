@@ -26,14 +26,16 @@ from skep.api.types.claims import VolumeUse
 from skep.api.types.services import UpdateOrder
 from skep.api.types.tasks import RestartCondition
 
-SCHEDULES: Final = Topic("scheduled jobs", "services.md#jobs", "skep.schedule.")
-DEPENDENCIES: Final = Topic("dependencies between services", "services.md#dependencies")
-LIFE_CYCLE: Final = Topic("services that may end", "compose-files.md#life-cycle")
-STOP_DELAYS: Final = Topic("delayed stops", "proxies.md")
-MAINTENANCE: Final = Topic("drain settings", "maintenance.md")
-REBALANCING: Final = Topic("moves of tasks", "services.md#moving-tasks-to-empty-and-new-nodes")
-DATA: Final = Topic("stateful services", "stateful.md")
-BUILDS: Final = Topic("builds in a deploy", "deploy-from-source.md")
+SCHEDULES: Final = Topic("scheduled jobs", "reference/services.md#jobs", "skep.schedule.")
+DEPENDENCIES: Final = Topic("dependencies between services", "reference/services.md#dependencies")
+LIFE_CYCLE: Final = Topic("services that may end", "reference/compose-files.md#life-cycle")
+STOP_DELAYS: Final = Topic("delayed stops", "reference/proxies.md")
+MAINTENANCE: Final = Topic("drain settings", "reference/maintenance.md")
+REBALANCING: Final = Topic(
+    "moves of tasks", "reference/services.md#moving-tasks-to-empty-and-new-nodes"
+)
+DATA: Final = Topic("stateful services", "reference/stateful.md")
+BUILDS: Final = Topic("builds in a deploy", "reference/deploy-from-source.md")
 
 MAX_DEPENDENCIES_LENGTH: Final = 4096
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import SECRET_OR_CONFIG, choice, duration, text
 
-VAULT: Final = Topic("secrets from Vault", "vault.md", "skep.vault.")
+VAULT: Final = Topic("secrets from Vault", "reference/vault.md", "skep.vault.")
 
 _NAME: Final = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
 _PATH: Final = rf"/?{_NAME}(?:/{_NAME}){{0,15}}/?"

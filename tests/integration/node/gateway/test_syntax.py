@@ -24,7 +24,7 @@ NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 NGINX_PORT, TRAEFIK_PORT = 81, 82
 TASK = "127.0.1.200"
 REFUSED = {"name of 300 bytes", "600 headers", "head of 32,000 bytes", "WebSocket without a key"}
-"""The cases that docs/gateway.md lists as refused, although both other proxies pass them."""
+"""The cases that gateway.md lists as refused, although both other proxies pass them."""
 
 CASES = wire_cases.REQUESTS | {
     name: get(b"/respond/" + quote(name, safe="").encode()) for name in wire_cases.RESPONSES

@@ -195,7 +195,9 @@ def describe(key: UnsupportedKey) -> str:
 
 
 def test_manual_table_matches_unsupported_keys() -> None:
-    section = (DOCS / "configuration.md").read_text().partition("## Docker's other keys")[2]
+    section = (
+        (DOCS / "reference/configuration.md").read_text().partition("## Docker's other keys")[2]
+    )
 
     rows = [f"| `{name}` | {describe(key)} |" for name, key in sorted(UNSUPPORTED_KEYS.items())]
     assert rows == [line for line in section.splitlines() if line.startswith("| `")]

@@ -67,7 +67,7 @@ def test_every_changed_entry_of_the_third_release_is_accounted_for() -> None:
 
 
 def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
-    page = (ROOT / "docs/compatibility-levels.md").read_text()
+    page = (ROOT / "docs/reference/upgrade-notes.md").read_text()
     _, *sections = re.split(r"\n## (?:Changes that|Corrections) ", page)
     kept = [change for change in CHANGES if change.is_gated]
     others = [change for change in CHANGES if not change.is_gated]

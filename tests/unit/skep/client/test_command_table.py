@@ -87,6 +87,8 @@ def test_man_page_is_current() -> None:
 
 
 def test_manual_has_every_exit_code() -> None:
-    documented = re.findall(r"^\| (\d+) \|", (ROOT / "docs/cli.md").read_text(), re.MULTILINE)
+    documented = re.findall(
+        r"^\| (\d+) \|", (ROOT / "docs/reference/cli.md").read_text(), re.MULTILINE
+    )
 
     assert sorted(map(int, documented)) == sorted(ExitCode)

@@ -51,7 +51,10 @@ def test_help_shows_one_label_in_full(capsys: pytest.CaptureFixture[str]) -> Non
     assert output.startswith("skep.identity.lifetime:\n")
     assert facts["Value"].startswith("a duration from 10s to 24h")
     assert (facts["Default"], facts["Since"]) == ("`1h`", "0.3.0")
-    assert (facts["A change"], facts["Guide"]) == ("replaces the tasks", "docs/identity.md")
+    assert (facts["A change"], facts["Guide"]) == (
+        "replaces the tasks",
+        "docs/reference/identity.md",
+    )
 
 
 def test_label_that_is_also_a_prefix_is_shown_before_the_others(
@@ -115,7 +118,7 @@ def test_unknown_label_gets_a_hint(
 
 def test_manuals_commands_need_no_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")
-    script = example("labels.md", "help") + example("labels.md", "schema")
+    script = example("label-syntax.md", "help") + example("label-syntax.md", "schema")
 
     output = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, text=True)
 

@@ -146,7 +146,7 @@ def merge_reports(reports: Mapping[str, str]) -> Iterator[str]:
     for line, names in names_by_line.items():
         yield line if len(names) == len(reports) else f"{line} [{', '.join(names)}]"
     if any("\n- " in report for report in reports.values()):
-        yield "docs/compatibility-levels.md lists all changes of behaviour, and when they apply."
+        yield "docs/reference/upgrade-notes.md lists all changes of behaviour, and when they apply."
 
 
 def _list_noteworthy_lines(lines: Iterable[str]) -> Iterator[str]:

@@ -81,7 +81,7 @@ def test_feature_is_detected_by_its_is_used_predicate():
 
 
 def test_manual_has_a_row_for_each_feature() -> None:
-    page = (Path(manager.__file__).parents[1] / "docs/formats.md").read_text()
+    page = (Path(manager.__file__).parents[1] / "docs/reference/formats.md").read_text()
     rows = re.findall(r"^\| ([^|]+) \| [^|]+ \| (\d+) \| [\d.]+ \|$", page, re.MULTILINE)
 
     features = (*FEATURES, *ROUTE_FEATURES.values())

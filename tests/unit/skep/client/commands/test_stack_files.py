@@ -1,4 +1,4 @@
-"""`skep stack config`, on the examples of docs/compose-files.md."""
+"""`skep stack config`, on the examples of docs/reference/compose-files.md."""
 
 from __future__ import annotations
 

@@ -60,8 +60,8 @@ def test_block_becomes_labels(block: str, expected: dict[str, str], folder: Fold
 
 
 def test_manuals_block_gives_the_same_stack_as_its_labels(folder: Folder) -> None:
-    by_labels = folder.load_new(example("labels.md", "labels"))
-    by_block = folder.load_new(example("labels.md", "block"))
+    by_labels = folder.load_new(example("label-syntax.md", "labels"))
+    by_block = folder.load_new(example("label-syntax.md", "block"))
 
     assert by_block == by_labels
     assert get_labels(by_block)["rollout.steps"] == "10:5m,50:5m,100"

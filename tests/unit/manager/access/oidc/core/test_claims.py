@@ -1,4 +1,4 @@
-"""Users and groups from the tokens of each provider, configured as docs/providers.md says."""
+"""Users and groups from the tokens of each provider, configured as providers.md says."""
 
 from __future__ import annotations
 

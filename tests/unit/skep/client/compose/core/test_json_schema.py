@@ -40,8 +40,8 @@ def test_command_prints_a_valid_schema(capsys: pytest.CaptureFixture[str]) -> No
 @pytest.mark.parametrize(
     "text",
     [
-        example("labels.md", "labels"),
-        example("labels.md", "block"),
+        example("label-syntax.md", "labels"),
+        example("label-syntax.md", "block"),
         stack_file("x-skep: {rebalance: true, http: {port: '${PORT:-80}'}, rollout.bake: $BAKE}"),
         stack_file("x-skep: {schedule: '@daily', schedule.missed: Skip, x-note: 1, http: null}"),
         stack_file("x-skep: {skep.http.port: 80, skep.rollout: {check.up: up}}"),

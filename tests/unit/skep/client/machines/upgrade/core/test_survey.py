@@ -82,4 +82,4 @@ def test_merged_reports_keep_only_the_changes_that_affect_a_service():
     *lines, pointer = merge_reports({"a": report})
 
     assert lines == ["These wait:", "- two. Affected: web."]
-    assert pointer.startswith("docs/compatibility-levels.md lists all")
+    assert pointer.startswith("docs/reference/upgrade-notes.md lists all")
