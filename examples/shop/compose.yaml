@@ -15,7 +15,8 @@ services:
       redis: {condition: service_started}
     x-skep:
       http: {port: 8000}
-      rollout: {strategy: canary, steps: ["25:pause", 100], bake: 1s}
+      # For a trial without customers. In production, bake for minutes, and remove min-requests.
+      rollout: {strategy: canary, steps: ["25:pause", 100], bake: 1s, min-requests: "off"}
       secrets: {change-mode: none} # the shop reads its secret for each query
   worker:
     <<: *shop

@@ -1,0 +1,126 @@
+"""docs/tutorial from its first command to its last, on `make cluster`, and guides/staging.md."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.integration.application.images import save_hub_images
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import ROOT, example
+from tests.manual.shown_output import list_differences
+from tests.manual.test_cluster_setup import run_on_fresh_machine
+
+pytestmark = [needs_hosts, pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")]
+
+_PAGES = [*(page.name for page in ROOT.glob("docs/tutorial/*.md")), "staging.md"]
+_SEPARATOR = "== next step =="
+_LIST_TASKS = "skep stack ps shop -q --filter desired-state=running | sort"
+_START_ORDERS = f"""
+tasks=$({_LIST_TASKS})
+(
+    for ((number = 1000; ; number++)); do
+        curl -s -m 30 -o /dev/null -w '%{{http_code}}\\n' -d photo 10.199.0.12:8080/$number || true
+        [ ! -e stop ] || break
+        sleep 0.2
+    done >statuses
+) &
+customer=$!
+"""
+_STOP_ORDERS = f"""
+touch stop; wait $customer
+sort -u statuses
+[ "$tasks" = "$({_LIST_TASKS})" ] || echo 'a task was replaced'
+"""
+_ORDER_FAILS = "curl -fs -m 30 -o /dev/null -d photo $shop/99 || echo refused"
+_ORDER_IN_STAGING = """
+curl -fs -o /dev/null -d photo ${shop/8080/8081}/7
+for stack in shop staging; do
+    skep run ${stack}_web shop sql 'select number from orders where number < 100 order by 1' | xargs
+done
+skep exec staging_web cat /uploads/4
+"""
+
+
+@dataclass(frozen=True)
+class Step:
+    """Commands for the reader's shell.
+
+    output:     all that a check prints. A page's block is compared with the page instead.
+    exit_code:  that of the last command. If it is 0, every command must succeed.
+    """
+
+    commands: str
+    output: str | None = None
+    exit_code: int = 0
+
+    def render(self) -> str:
+        if self.exit_code == 0:
+            return self.commands
+        return f"code=0; {{\n{self.commands}}} || code=$?; [ $code = {self.exit_code} ]"
+
+
+def list_steps(home: Path) -> list[Step]:
+    load_hub_images = Step(f"docker load -q -i {home}/hub.tar >/dev/null", "")
+    return [
+        # The tutorial edits the shop, so a copy takes its place.
+        Step(f"mount --bind {home}/shop examples/shop", ""),
+        Step(example("first-deploy.md", "cluster")),
+        load_hub_images,
+        Step(example("first-deploy.md", "deploy")),
+        Step(example("first-deploy.md", "order")),
+        Step(example("first-deploy.md", "claims")),
+        Step(example("first-deploy.md", "status")),
+        Step(example("first-canary.md", "release")),
+        Step(example("first-canary.md", "compare")),
+        Step(example("first-canary.md", "promote")),
+        Step(example("first-canary.md", "bad"), exit_code=1),
+        Step(example("first-canary.md", "repair")),
+        Step(_START_ORDERS, ""),
+        Step(example("first-rotation.md", "prepare")),
+        Step(example("first-rotation.md", "rotate")),
+        Step(example("first-rotation.md", "lock")),
+        Step(example("first-rotation.md", "history")),
+        Step(example("first-backup.md", "repository")),
+        Step(example("first-backup.md", "schedule")),
+        Step(_STOP_ORDERS, "200\n"),
+        Step(example("first-backup.md", "back-up")),
+        Step(example("first-backup.md", "restore")),
+        Step(example("first-backup.md", "check")),
+        Step(example("lost-node.md", "kill"), exit_code=1),
+        Step(_ORDER_FAILS, "refused\n"),
+        Step(example("lost-node.md", "return")),
+        Step(example("lost-node.md", "recover")),
+        Step(example("lost-node.md", "check")),
+        load_hub_images,  # another node may build now
+        Step(example("staging.md", "deploy")),
+        Step(example("staging.md", "copy")),
+        Step(example("staging.md", "password")),
+        Step(_ORDER_IN_STAGING, "1 2 3 4 6\n1 2 3 4 7\nphoto"),
+        Step(example("lost-node.md", "down")),
+    ]
+
+
+@pytest.mark.timeout(900)
+def test_tutorial_keeps_the_orders_and_prints_what_its_pages_show(tmp_path: Path) -> None:
+    (tmp_path / "hub.tar").write_bytes(save_hub_images())
+    shutil.copytree(ROOT / "examples/shop", tmp_path / "shop")
+    (tmp_path / "shop/staging.yaml").write_text(example("staging.md", "staging.yaml"))
+    steps = list_steps(tmp_path)
+    script = f"\necho '{_SEPARATOR}'\n".join(step.render() for step in steps)
+
+    session = run_on_fresh_machine(script, tmp_path)
+
+    print(session)  # noqa: T201 - pytest shows it after a failure
+    outputs = list(zip(steps, session.split(f"{_SEPARATOR}\n"), strict=True))
+    checks = [(step, output) for step, output in outputs if step.output is not None]
+    blocks = [(step, output) for step, output in outputs if step.output is None]
+    assert [output for _, output in checks] == [step.output for step, _ in checks]
+    differences = [list_differences(_PAGES, step.commands, output) for step, output in blocks]
+    assert [line for lines in differences for line in lines] == []
+    tutorial = session.partition("staging")[0]  # the guide explains its own warning
+    assert not re.search("^(Warning|Hazard)", tutorial, re.MULTILINE)
