@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 import statistics
 import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from pathlib import Path
 
 from bench.cases import seconds
+from bench.memory import read_memory_mb
 from bench.servers import Reference
 from bench.swarm_measure import HEADER, Metric, Result
 from tests.integration.cluster.docker_host import DockerHost
@@ -35,28 +34,13 @@ AFTER_SERVICE = Metric("memory after a service", "MB")
 
 # Both daemons finish some work in the background after a request.
 _SETTLE_S = 1.0
-_MAPPING = re.compile(
-    r"^\S+ \S+ (?P<offset>\S+) \S+ (?P<inode>\d+) .*?^Rss: +(?P<rss>\d+)"
-    r".*?^Anonymous: +(?P<anonymous>\d+)",
-    re.MULTILINE | re.DOTALL,
-)
 
 
 def measure_memory_mb(host: Host) -> float:
-    """Return the resident memory of the daemon and its children, with shared files counted once.
-
-    PSS would be lower, since this benchmark's own process maps many of the same libraries.
-    """
+    """Return the memory of the daemon and its children."""
     time.sleep(_SETTLE_S)
     assert host.process is not None
-    anonymous_kb = 0
-    file_kb: dict[tuple[str, str], int] = defaultdict(int)
-    for pid in {host.process.pid, *descendants([host.process.pid])}:
-        for mapping in _MAPPING.finditer(Path(f"/proc/{pid}/smaps").read_text()):
-            anonymous_kb += int(mapping["anonymous"])
-            key = mapping["inode"], mapping["offset"]
-            file_kb[key] = max(file_kb[key], int(mapping["rss"]) - int(mapping["anonymous"]))
-    return (anonymous_kb + sum(file_kb.values())) / 1024
+    return read_memory_mb(descendants([host.process.pid]))
 
 
 def run_round(kind: type[Host]) -> Iterator[tuple[Metric, float]]:

@@ -5,9 +5,17 @@ from __future__ import annotations
 import os
 import statistics
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Generic, Protocol, TypeVar
 
-from bench.swarms import Swarm
+
+class _Named(Protocol):
+    @property
+    def name(self) -> str: ...
+
+
+Contender = TypeVar("Contender", bound=_Named)
+"""The argument of a case: a running swarm, or a product that the case starts itself."""
 
 
 @dataclass(frozen=True)
@@ -25,12 +33,12 @@ class Metric:
 
 
 @dataclass(frozen=True)
-class Case:
+class Case(Generic[Contender]):
     """`run` returns one value per metric; `needs_warmup` adds an uncounted first round."""
 
     name: str
     metrics: tuple[Metric, ...]
-    run: Callable[[Swarm], Sequence[float]]
+    run: Callable[[Contender], Sequence[float]]
     rounds: int
     needs_warmup: bool = False
     nodes: int = 1
@@ -38,11 +46,12 @@ class Case:
 
 @dataclass(frozen=True)
 class Result:
-    """A metric's median by swarm name, and the load average at the time."""
+    """A metric's median and range by swarm name, and the load average at the time."""
 
     metric: Metric
     medians: dict[str, float]
     load: float
+    ranges: dict[str, tuple[float, float]] = field(default_factory=dict)
 
     @property
     def ratio(self) -> float | None:
@@ -79,7 +88,9 @@ class Result:
 HEADER = f"{'case':34}{'unit':6}{'skep':>9}{'dockerd':>9}{'ratio':>8}  {'target':20}{'load':>5}"
 
 
-def measure(case: Case, swarms: Sequence[Swarm], rounds: int | None = None) -> list[Result]:
+def measure(
+    case: Case[Contender], swarms: Sequence[Contender], rounds: int | None = None
+) -> list[Result]:
     """Run a case on every swarm, alternating which swarm is first."""
     samples: dict[str, list[Sequence[float]]] = {swarm.name: [] for swarm in swarms}
     if case.needs_warmup:
@@ -89,11 +100,10 @@ def measure(case: Case, swarms: Sequence[Swarm], rounds: int | None = None) -> l
         for swarm in swarms if number % 2 == 0 else reversed(swarms):
             samples[swarm.name].append(case.run(swarm))
     load = os.getloadavg()[0]
-    return [
-        Result(
-            metric,
-            {name: statistics.median(row[index] for row in rows) for name, rows in samples.items()},
-            load,
-        )
-        for index, metric in enumerate(case.metrics)
-    ]
+    results = []
+    for index, metric in enumerate(case.metrics):
+        values = {name: [row[index] for row in rows] for name, rows in samples.items()}
+        medians = {name: statistics.median(column) for name, column in values.items()}
+        ranges = {name: (min(column), max(column)) for name, column in values.items()}
+        results.append(Result(metric, medians, load, ranges))
+    return results

@@ -23,9 +23,14 @@ _PAUSE_S, _PAUSE_WITH_MANY_S = 0.005, 0.05
 
 
 class Service:
-    """One service of a swarm, and its tasks as the API shows them."""
+    """One service of a swarm, and its tasks as the API shows them.
 
-    def __init__(self, swarm: Swarm, replicas: int, restart_delay_s: int = 0) -> None:
+    `overrides` replace top-level fields of the spec.
+    """
+
+    def __init__(
+        self, swarm: Swarm, replicas: int, restart_delay_s: int = 0, **overrides: Any
+    ) -> None:
         self._swarm = swarm
         self.api = Connection(swarm.socket)
         spec = {
@@ -37,6 +42,7 @@ class Service:
             },
             "Mode": {"Replicated": {"Replicas": replicas}},
             "UpdateConfig": {"Parallelism": 1, "Delay": 0},
+            **overrides,
         }
         self.id: str = self.api.call("POST", "/services/create", spec)["ID"]
 

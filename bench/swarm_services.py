@@ -1,14 +1,13 @@
 """`make bench-swarm`: benchmark services on Skep against Debian's dockerd.
 
 Each daemon runs a swarm of one host, then a swarm of three, all in network namespaces on this
-machine. Rounds alternate between the daemons. docs/benchmarks.md explains the targets.
+machine. Rounds alternate between the daemons. docs/contributing/measuring.md lists the targets.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
-import signal
 import sys
 import time
 from collections.abc import Sequence
@@ -17,7 +16,7 @@ from bench.servers import add_runtime_option
 from bench.swarm_cases import ONE_NODE
 from bench.swarm_faults import THREE_NODES
 from bench.swarm_measure import HEADER, Case, Result, measure
-from bench.swarms import swarms
+from bench.swarms import exit_on_signals, swarms
 
 _CASES = [*ONE_NODE, *THREE_NODES]
 
@@ -36,8 +35,7 @@ def main() -> int:
         parser.error(f"no such case: {', '.join(sorted(unknown))}; there are {', '.join(names)}")
     if os.geteuid() != 0:
         sys.exit("bench needs root")
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, _exit_on_signal)
+    exit_on_signals()
     cases = [case for case in _CASES if case.name in requested_names]
     start_s = time.monotonic()
     print(f"load average at the start: {os.getloadavg()[0]:.1f}\n{HEADER}", flush=True)
@@ -68,13 +66,6 @@ def _run_cases(cases: Sequence[Case], size: int, options: argparse.Namespace) ->
                 print(result.line(), flush=True)
                 results.append(result)
     return results
-
-
-def _exit_on_signal(number: int, _frame: object) -> None:
-    """Exit, and ignore further signals so that they cannot interrupt the cleanup."""
-    for signum in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(signum, signal.SIG_IGN)
-    sys.exit(128 + number)
 
 
 if __name__ == "__main__":

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import signal
+import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -75,14 +77,15 @@ def swarms(
             swarm = Swarm(name, hosts[:size], meter)
             for host in swarm.hosts:
                 host.flags = [*host.flags, *flags]
-            _init_swarm(swarm, managers)
+            form_swarm(swarm, managers)
+            load_busybox(swarm.hosts)
             meter.add(swarm.hosts)
             contenders.append(swarm)
         yield contenders
 
 
-def _init_swarm(swarm: Swarm, managers: int) -> None:
-    """Start all hosts, join them by default settings, and load the image on each."""
+def form_swarm(swarm: Swarm, managers: int) -> None:
+    """Start all hosts, join them by default settings, and wait until all are ready."""
     first, *others = swarm.hosts
     start_all(swarm.hosts)
     init_swarm(first, "--advertise-addr", first.address)
@@ -95,6 +98,23 @@ def _init_swarm(swarm: Swarm, managers: int) -> None:
             other.address,
         )
     swarm.until_ready()
-    archive = busybox_archive()
-    with ThreadPoolExecutor(len(swarm.hosts)) as pool:
-        list(pool.map(lambda host: host.docker("load", stdin=archive), swarm.hosts))
+
+
+def load_busybox(hosts: Cluster, tag: str = "busybox:latest") -> None:
+    """Load the busybox image on all hosts."""
+    archive = busybox_archive(tag)
+    with ThreadPoolExecutor(len(hosts)) as pool:
+        list(pool.map(lambda host: host.docker("load", stdin=archive), hosts))
+
+
+def exit_on_signals() -> None:
+    """Exit on SIGINT or SIGTERM, and then ignore both so that they cannot interrupt the cleanup."""
+    signals = (signal.SIGINT, signal.SIGTERM)
+
+    def exit_once(received: int, _frame: object) -> None:
+        for number in signals:
+            signal.signal(number, signal.SIG_IGN)
+        sys.exit(128 + received)
+
+    for number in signals:
+        signal.signal(number, exit_once)

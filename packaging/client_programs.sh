@@ -131,6 +131,10 @@ install_mariadb() { # for `make test-soak`
     ln -s tree/usr env
 }
 
+install_nomad() { # for `make bench-peers`; its licence is not open source, so it is only run there
+    conda_install "$PWD/env" nomad=1.11.3
+}
+
 install_keycloak() { # for `make test-keycloak`
     need_maven
     mvn -q -B dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:26.4.0:tar.gz -DoutputDirectory=.

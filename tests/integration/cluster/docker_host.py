@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -57,6 +58,13 @@ class DockerHost(Host):
         self.root.mkdir(parents=True, exist_ok=True)
         (self.root / "daemon.json").write_text(self.configuration)
         super().start()
+
+    def destroy(self) -> None:
+        """Destroy the host, and its shims' sockets, which are outside of its directories."""
+        sockets = self.run("cat", "/proc/net/unix", check=False)
+        super().destroy()
+        for path in re.findall(r"/run/containerd/s/\w+", sockets):
+            Path(path).unlink(missing_ok=True)
 
 
 @contextmanager

@@ -1,0 +1,1 @@
+"""Skep beside Docker Swarm and Nomad, in the cases of docs/benchmarks.md."""
