@@ -1,4 +1,4 @@
-"""The help text for each flag of `skep daemon`, by its key in daemon.json."""
+"""The help text for each key of daemon.json and its flag. Run `make reference` after a change."""
 
 from __future__ import annotations
 
@@ -89,4 +89,10 @@ HELP: Mapping[str, str] = {
     "allow-service-privileges": "privilege that services may have on this node: privileged, "
     "devices, host-namespaces or security-options",
     "node-generic-resources": "generic resource, such as a GPU, that services can reserve",
+    "auto-unlock": "how a locked manager unlocks itself",
+    "builder": "cache size, entitlements and resource limits of builds",
+    "host-gateway-ips": "IP addresses to which host-gateway in --add-host resolves",
+    "image-gc": "when a node of a swarm removes the images that it has fetched",
+    "kept-logs": "how long a node keeps the logs of removed tasks",
+    "proxies": "proxies for outbound calls: http-proxy, https-proxy and no-proxy",
 }

@@ -24,7 +24,7 @@ from agent.core.addresses import (
 from agent.core.node_state import AddressSources, KnownManager, SavedNodeState
 from skep.api.types.node_health import NodeProblem
 
-_DOCS_HINT = '"When an address changes" in docs/guides/cluster-setup.md'
+_DOCS_HINT = '"When an address changes" in docs/reference/addresses.md'
 
 
 class MachineNetwork(Struct, frozen=True, kw_only=True):

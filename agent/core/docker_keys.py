@@ -3,7 +3,7 @@
 A key that is safe to ignore is accepted with a warning. A key whose effect the operator may rely on
 is rejected, and the error gives the reason.
 
-Source:  dockerd's flags, API 1.56. docs/reference/configuration.md shows the same table.
+Source:  dockerd's flags, API 1.56. `make reference` writes the table into the manual.
 """
 
 from __future__ import annotations

@@ -166,6 +166,11 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
 }
 
 
+def get_setting_name(option: str) -> str:
+    """Return the name in `Settings` of a field of `DaemonOptions`; not every option has one."""
+    return (_CONVERTERS[option][0] if option in _CONVERTERS else "") or option
+
+
 def _check_names(settings: Settings) -> None:
     if not _INTERFACE_NAME.fullmatch(settings.bridge) or settings.bridge in (".", ".."):
         raise InvalidConfiguration(f"bridge: invalid interface name: {settings.bridge!r}")

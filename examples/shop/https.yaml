@@ -1,4 +1,4 @@
-# Serves the shop at https://$DOMAIN, in place of port 8080. See ../../docs/guides/cluster-setup.md.
+# Serves the shop at https://$DOMAIN, in place of port 8080. See ../../docs/guides/dns-and-https.md.
 services:
   web:
     ports: !reset []

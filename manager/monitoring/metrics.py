@@ -47,13 +47,14 @@ _SERVICE_GAUGES = {
 
 async def render_metrics(env: ManagerEnv, view: View, collector: RolloutCollector | None) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
-    gauges = await asyncio.to_thread(_build_store_gauges, view, env.clock.now_ns())
+    gauges = await asyncio.to_thread(build_state_gauges, view, env.clock.now_ns())
     gauges += await asyncio.to_thread(env.read_disk_gauges)
     gauges += build_quorum_gauges(env.members.list_local())
     return env.metrics.render([*gauges, *build_rollout_gauges(view, collector)])
 
 
-def _build_store_gauges(view: View, now_ns: int) -> list[Gauge]:
+def build_state_gauges(view: View, now_ns: int) -> list[Gauge]:
+    """Return the gauges of services, certificates, secrets, backups and down nodes."""
     return [
         *build_service_gauges(view),
         *build_certificate_gauges(view),

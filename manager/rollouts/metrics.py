@@ -23,7 +23,7 @@ _Sample = tuple[str, tuple[str, ...], float | None]
 """A gauge's name, its label values, and its value, which is None if unknown."""
 
 # Maps each gauge's name to its help text and label names.
-_GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
+ROLLOUT_GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
     "state": ("1 for the current state of the latest rollout, 0 for the others.", ("state",)),
     "halted": ("1 if a failure or missing data has paused the rollout.", ()),
     "step": ("The rollout's current step, counting from 1.", ()),
@@ -54,7 +54,7 @@ def build_rollout_gauges(view: View, collector: RolloutCollector | None) -> list
                 samples_by_gauge[name].append(sample)
     return [
         Gauge(f"skep_rollout_{name}", help_text, samples_by_gauge[name], ("service", *labels))
-        for name, (help_text, labels) in _GAUGES.items()
+        for name, (help_text, labels) in ROLLOUT_GAUGES.items()
         if name in samples_by_gauge
     ]
 

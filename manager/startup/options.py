@@ -79,11 +79,7 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         prog="skep manager",
         description="Run a swarm manager: the replicated cluster state, its API and gRPC.",
     )
-    _add_address_flags(parser)
-    _add_start_flags(parser)
-    _add_standalone_flags(parser)
-    _add_listener_flags(parser)
-    _add_log_flags(parser)
+    add_flags(parser)
     values = vars(parser.parse_args(arguments))
     values["join"] = tuple(values["join"] or ())
     values["hosts"] = tuple(values.pop("host") or ())
@@ -98,6 +94,15 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
     if values["has_dashboard"] and not (values["hosts"] and values["tls"]):
         parser.error("--dashboard needs a TLS port: add --host, --tlscert and --tlskey")
     return ManagerOptions(**values)
+
+
+def add_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags of `skep manager`."""
+    _add_address_flags(parser)
+    _add_start_flags(parser)
+    _add_standalone_flags(parser)
+    _add_listener_flags(parser)
+    _add_log_flags(parser)
 
 
 def _add_address_flags(parser: argparse.ArgumentParser) -> None:

@@ -2,6 +2,7 @@
 # Build a Debian package that needs nothing but the distribution's own packages.
 #   build.sh [debian12|debian13|ubuntu24.04] [amd64|arm64]   by default for the system it runs on
 #   SKEP_DIST   the folder for the package, dist/ by default
+#   SKEP_SITE   the site from `make docs`; without it, the package has the manual only as Markdown
 # The package has Skep and its Python packages in an environment of their own, /usr/lib/skep.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -109,7 +110,7 @@ add_files() {
     install -D -m 644 -t "$root/usr/share/skep" \
         helm/skep/files/prometheus-alerts.yaml helm/skep/files/grafana-dashboard.json
     install -D -m 644 LICENSE "$doc/copyright"
-    install -m 644 README.md docs/*.md "$doc/"
+    packaging/deb/add_manual.sh "$doc" "${SKEP_SITE:-}"
     install -D -m 644 packaging/skep.1 "$root/usr/share/man/man1/skep.1"
     gzip -9n "$root/usr/share/man/man1/skep.1"
     gzip -9nc CHANGELOG.md >"$doc/changelog.gz"

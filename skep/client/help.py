@@ -63,15 +63,22 @@ def format_command_help(parser: CommandParser) -> str:
     """Return the help of a command."""
     positionals = [action for action in parser.arguments if not action.option_strings]
     flags = [action for action in parser.arguments if action.option_strings]
-    required = [_format_term(action).strip() for action in flags if action.required]
-    usage = ["Usage:", parser.prog, "[OPTIONS]", *required, *map(_format_usage, positionals)]
-    parts = [" ".join(usage), *map(_wrap, parser.command.description.split("\n\n"))]
+    parts = [f"Usage: {format_usage(parser)}"]
+    parts += map(_wrap, parser.command.description.split("\n\n"))
     for title, actions in (("Arguments", positionals), ("Options", flags)):
         if actions:
-            rows = [(_format_term(action), describe_argument(action)) for action in actions]
+            rows = [(format_term(action), describe_argument(action)) for action in actions]
             parts.append(_format_list(title, rows))
     parts.append("\n  ".join(["Examples:", *parser.command.examples]))
     return "\n\n".join(parts) + "\n"
+
+
+def format_usage(parser: CommandParser) -> str:
+    """Return a command's synopsis, such as `skep stack rm [OPTIONS] STACK...`."""
+    positionals = [action for action in parser.arguments if not action.option_strings]
+    flags = [action for action in parser.arguments if action.option_strings]
+    required = [format_term(action).strip() for action in flags if action.required]
+    return " ".join([parser.prog, "[OPTIONS]", *required, *map(_format_positional, positionals)])
 
 
 def format_label_help(word: str) -> str:
@@ -122,7 +129,7 @@ def explain_unknown_word(group: Entry, word: str) -> str:
     return f"unknown command `{word}`" + (f". Did you mean {suggestions}?" if names else "")
 
 
-def _format_term(action: argparse.Action) -> str:
+def format_term(action: argparse.Action) -> str:
     """Return a flag with its value, such as `-H, --host ADDRESS`, or an argument's name."""
     value = str(action.metavar or action.dest.upper())
     if not action.option_strings:
@@ -132,9 +139,9 @@ def _format_term(action: argparse.Action) -> str:
     return f"{indent}{flags}" if action.nargs == 0 else f"{indent}{flags} {value}"
 
 
-def _format_usage(action: argparse.Action) -> str:
+def _format_positional(action: argparse.Action) -> str:
     patterns = {"?": "[{}]", "*": "[{}...]", "+": "{}...", argparse.REMAINDER: "[{}...]"}
-    return patterns.get(str(action.nargs), "{}").format(_format_term(action))
+    return patterns.get(str(action.nargs), "{}").format(format_term(action))
 
 
 def _format_list(title: str, rows: Sequence[tuple[str, str]], min_width: int = 0) -> str:

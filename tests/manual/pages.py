@@ -28,6 +28,9 @@ PAGES = {
     )
     if page.parent.name != "decisions"
 }
+GENERATED_PAGES = {"commands.md", "labels.md", "metrics.md", "operations.md", "options.md"}
+# Pointers at the paths that earlier releases print.
+STUBS = {page for page in ROOT.glob("docs/*.md") if page.stem not in ("README", "benchmarks")}
 
 _BLOCK = re.compile(
     r"^(?: *<!-- (?:example: (?P<name>\S+)|not run: (?P<reason>.+?)) -->\n)?"
@@ -62,6 +65,18 @@ def read_blocks(page: str) -> list[Block]:
         )
         for match in _BLOCK.finditer(source)
     ]
+
+
+def to_anchor(heading: str) -> str:
+    """Return the anchor that GitHub gives a heading."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
+def read_anchors(page: Path) -> set[str]:
+    """Return the anchors of a page's headings. A comment in a code block is no heading."""
+    return set(
+        map(to_anchor, re.findall(r"^#+ (.*)", _BLOCK.sub("", page.read_text()), re.MULTILINE))
+    )
 
 
 def example(page: str, name: str, replace: Mapping[str, str] | None = None) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.manual.pages import ROOT
+from tests.manual.pages import ROOT, read_anchors
 from tests.support.source_packages import PACKAGES, find_source_files
 
 DESIGN_PAGES = find_source_files("DESIGN.md")
@@ -17,11 +17,6 @@ _SOURCE_PATH = re.compile(rf"`((?:{'|'.join(PACKAGES)}|tests|bench|packaging)/[\
 
 def page_id(page: Path) -> str:
     return str(page.relative_to(ROOT))
-
-
-def read_anchors(page: Path) -> set[str]:
-    headings = re.findall(r"^#+ (.*)", page.read_text(), re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def is_valid(page: Path, link: str) -> bool:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.manual.pages import GENERATED_PAGES
 from tests.suite.namespaces import machine_network
 from tests.suite.skips import is_allowed
 from tests.suite.tiers import list_entries, read_main_tests
@@ -18,13 +19,16 @@ from tests.suite.tiers import list_entries, read_main_tests
 ROOT = Path(__file__).parents[2]
 FILES = sorted(ROOT.glob("tests/**/test_*.py"))
 _ELAPSED = re.compile(r"(monotonic|perf_counter|process_time|loop\.time)(_ns)?\(\) - ")
-_PAGES_WITHOUT_A_FEATURE = {
-    "architecture",
-    "benchmarks",
-    "glossary",
-    "label-reference",
-    "labels",
-    "limitations",
+_PAGES_WITHOUT_A_FEATURE = {"glossary.md", "label-syntax.md", "limitations.md", *GENERATED_PAGES}
+# The tutorial, a page for contributors, and guides.
+_FEATURES_OUTSIDE_THE_REFERENCE = {
+    "ci",
+    "cluster-setup",
+    "development",
+    "disaster-recovery",
+    "install",
+    "teams",
+    "tutorial",
 }
 
 
@@ -53,7 +57,8 @@ def test_every_main_test_exists(test_ids: list[str]) -> None:
 
 
 def test_every_feature_has_a_main_test() -> None:
-    features = {page.stem for page in ROOT.glob("docs/*.md")} - _PAGES_WITHOUT_A_FEATURE
+    pages = {page.name for page in ROOT.glob("docs/reference/*.md")} - _PAGES_WITHOUT_A_FEATURE
+    features = {page.removesuffix(".md") for page in pages} | _FEATURES_OUTSIDE_THE_REFERENCE
 
     assert {feature for feature, entries in read_main_tests().items() if entries} == features
 

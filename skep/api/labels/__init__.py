@@ -8,5 +8,5 @@ tasks.py      the labels that cause a service's tasks to be replaced when they c
 
 Each of the other modules parses the labels of one feature that several layers or processes use.
 The `skep` command imports the table, so the table must stay fast to import.
-After changing the table, run packaging/label_reference.py and packaging/man_page.py.
+After changing the table, run `make reference`.
 """

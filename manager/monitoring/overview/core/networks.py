@@ -57,7 +57,7 @@ def check_subnets(view: View) -> Iterator[Finding]:
             if covers_all_pools
             else "without --subnet"
         )
-        page = '"Subnets" in docs/guides/cluster-setup.md'
+        page = '"Subnets" in docs/reference/addresses.md'
         yield FindingSubject("network", spec.Name).report(
             Level.WARNING,
             "subnet-overlaps",

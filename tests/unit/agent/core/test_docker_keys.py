@@ -8,19 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_to_config
+from agent.cli.daemon_flags import add_flags, flags_to_config
 from agent.cli.daemon_help import HELP
 from agent.core.docker_keys import (
     UNSUPPORTED_KEYS,
-    UnsupportedKey,
     filter_unsupported,
-    format_value,
 )
 from agent.startup.config import build_config, read_config
 from agent.startup.engine_settings import InvalidConfiguration
 from agent.startup.options import KEYS
-
-DOCS = Path(__file__).parents[4] / "docs"
 
 # Modelled on the files in provisioning scripts, hardening guides and bug reports.
 ACCEPTED = {
@@ -155,8 +151,8 @@ def test_no_key_is_both_supported_and_unsupported() -> None:
     assert filter_unsupported({"debug": True}, KEYS) == ({"debug": True}, ())
 
 
-def test_every_flag_has_a_line_of_help() -> None:
-    missing = KEYS - HELP.keys() - FILE_ONLY_KEYS
+def test_every_key_has_a_line_of_help() -> None:
+    missing = KEYS - HELP.keys()
 
     assert missing == set()
 
@@ -180,24 +176,3 @@ def test_dockerd_flags_are_accepted() -> None:
         "features": {"cdi": False},
         "restart": True,
     }
-
-
-def describe(key: UnsupportedKey) -> str:
-    """Return the second column of the key's row in the manual."""
-    if key.accepted_values is None:
-        return f"ignored: {key.explanation}"
-    texts = dict.fromkeys(format_value(value) for value in key.accepted_values if value != "")
-    values = ", ".join(f"`{text}`" for text in texts)
-    if not values:
-        return f"refused: {key.rejection_reason}"
-    accepted = f"{values} accepted" + (f": {key.explanation}" if key.explanation else "")
-    return f"{accepted}; else refused: {key.rejection_reason}"
-
-
-def test_manual_table_matches_unsupported_keys() -> None:
-    section = (
-        (DOCS / "reference/configuration.md").read_text().partition("## Docker's other keys")[2]
-    )
-
-    rows = [f"| `{name}` | {describe(key)} |" for name, key in sorted(UNSUPPORTED_KEYS.items())]
-    assert rows == [line for line in section.splitlines() if line.startswith("| `")]

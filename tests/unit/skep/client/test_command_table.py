@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import runpy
 import shlex
 from pathlib import Path
 
@@ -77,13 +76,6 @@ def test_help_of_a_group_lists_its_commands(name: str, capsys: pytest.CaptureFix
 
     listed = set(re.findall(r"^  ([a-z-]+) ", capsys.readouterr().out, re.MULTILINE))
     assert listed == set(list_children(Entry(name, "", "")))
-
-
-def test_man_page_is_current() -> None:
-    script = runpy.run_path(str(ROOT / "packaging/man_page.py"))
-    page = script["MAN_PAGE"].read_text()
-
-    assert script["update_page"](page) == page, "run: python packaging/man_page.py"
 
 
 def test_manual_has_every_exit_code() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -14,8 +13,6 @@ from skep.api.labels.registry import LABELS
 from skep.client.exit_codes import ExitCode
 from skep.client.main import main
 from tests.manual.pages import example
-
-ROOT = Path(__file__).parents[4]
 
 
 @pytest.fixture(autouse=True)
@@ -124,11 +121,3 @@ def test_manuals_commands_need_no_cluster(tmp_path: Path, monkeypatch: pytest.Mo
 
     assert "\nskep.rollout.steps:\n" in output
     assert "x-skep" in (tmp_path / "skep.schema.json").read_text()
-
-
-def test_reference_page_is_current() -> None:
-    script = runpy.run_path(str(ROOT / "packaging/label_reference.py"))
-
-    page = script["PAGE"].read_text()
-
-    assert page == script["format_page"](), "run: python packaging/label_reference.py"

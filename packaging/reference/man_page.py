@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 from skep.api.labels.registry import LABELS
 from skep.client.command_table import SECTIONS
 from skep.client.label_help import format_title, group_by_topic
-
-MAN_PAGE = Path(__file__).with_name("skep.1")
 
 
 def update_page(page: str) -> str:
@@ -31,7 +28,3 @@ def update_page(page: str) -> str:
 def _replace_section(page: str, title: str, lines: list[str]) -> str:
     section = "\n".join(lines).replace("`", "").replace("-", r"\-")
     return re.sub(rf"(?s)(?<=\n\.SH {title}\n).*?(?=\n\.SH )", lambda _: section, page)
-
-
-if __name__ == "__main__":
-    MAN_PAGE.write_text(update_page(MAN_PAGE.read_text()))

@@ -7,13 +7,12 @@ from pathlib import Path
 
 from agent.startup.options import KEYS
 
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = Path(__file__).parents[4] / "docs"
 
 
 def test_every_key_of_daemon_json_is_documented() -> None:
-    documented = set(
-        re.findall(r"`([a-z0-9-]+)`", (DOCS / "reference/configuration.md").read_text())
-    )
+    table = (DOCS / "reference/options.md").read_text()
+    documented = set(re.findall(r"^\| `([a-z0-9-]+)`", table, re.MULTILINE))
 
     assert set(KEYS) - documented == set()
 

@@ -1,0 +1,1 @@
+"""MkDocs hooks for the manual's site; mkdocs.yml lists them."""
