@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-peers bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools docs reference
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -12,6 +12,8 @@ WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "
 RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 $(TEST_TIMEOUT) $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
 	--strict-skips --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
 NPM_RUN = npm --prefix skep/dashboard/web --no-update-notifier run
+TYPE_PACKAGING = MYPYPATH=packaging $(BIN)/mypy -p reference -p site_hooks
+BUILD_SITE = NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 export PYTHON
 
 help: ## list the targets
@@ -87,17 +89,20 @@ test-vm: environment ## run kernel-dependent tests in a virtual machine with Deb
 	@packaging/system_packages.sh test
 	@packaging/vm_tests.sh $(if $(filter-out tests,$(TESTS)),$(TESTS))
 
-lint: environment dashboard-tools ## ruff, mypy --strict, layers, tsc, biome, fresh generated files
+lint: environment dashboard-tools ## ruff, mypy --strict, layers, tsc, biome, fresh generated files, the site
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	$(TYPE_PACKAGING)
 	$(BIN)/lint-imports
 	packaging/protos.sh --check
 	$(NPM_RUN) lint
 	$(NPM_RUN) build -- --check
+	$(BUILD_SITE)
 
 type: environment ## mypy --strict alone
 	$(BIN)/mypy
+	$(TYPE_PACKAGING)
 
 format: environment dashboard-tools ## format the code with ruff and biome
 	$(BIN)/ruff check --fix-only .
@@ -107,6 +112,12 @@ format: environment dashboard-tools ## format the code with ruff and biome
 dashboard: environment dashboard-tools ## build skep/dashboard/static from skep/dashboard/web
 	$(BIN)/python packaging/dashboard_types.py
 	$(NPM_RUN) build
+
+reference: environment ## generate the manual's reference pages and the man page from the source
+	PYTHONPATH=packaging $(BIN)/python -m reference
+
+docs: environment ## build the manual as a site with search; open build/site/index.html
+	$(BUILD_SITE)
 
 protos: environment ## generate the protobuf message classes
 	packaging/protos.sh
@@ -122,6 +133,12 @@ bench: environment ## measure this engine beside others; ARGS=--help for how
 	@packaging/system_packages.sh bench
 	@packaging/other_builders.sh docker-newest
 	$(BIN)/python -m bench $(ARGS)
+
+bench-peers: environment ## measure deploys, updates, failover, memory and scale beside dockerd and Nomad; ARGS=--help
+	@packaging/system_packages.sh test
+	@packaging/other_builders.sh docker-newest
+	@packaging/client_programs.sh nomad || [ $$? = 69 ]
+	@$(WITH_DOCKER) $(BIN)/python -m bench.peers $(ARGS)
 
 bench-swarm: environment ## measure services beside others, and the managers alone; ARGS=--help
 	@packaging/system_packages.sh test
@@ -219,8 +236,8 @@ bench-build-speed: environment ## measure builds beside Docker's and Buildah's; 
 	@packaging/other_builders.sh
 	$(BIN)/python -m bench.builds.speed $(ARGS)
 
-deb: environment ## build a Debian package into dist/; FOR=debian12, debian13 or ubuntu24.04; ARCH=arm64
-	@packaging/deb/build.sh "$(FOR)" $(ARCH)
+deb: docs ## build a Debian package into dist/; FOR=debian12, debian13 or ubuntu24.04; ARCH=arm64
+	@SKEP_SITE=build/site packaging/deb/build.sh "$(FOR)" $(ARCH)
 
 helm-lint: environment ## check the chart for Kubernetes: lint, template tests, Kubernetes' schemas
 	@helm/lint.sh

@@ -213,5 +213,6 @@ nav:
       - Overview: source/CONTRIBUTING.md
       - contributing/architecture.md
       - contributing/development.md
+      - contributing/measuring.md
       - source/CHANGELOG.md
   - Decisions: decisions/README.md
