@@ -46,7 +46,7 @@ class Operator:
         for version in _VERSIONS:
             self.shop.push(version)
         self.shop.run("docker swarm update --snapshot-interval 500 --dispatcher-heartbeat 5s")
-        self.shop.run(example("migrations.md", "first"))
+        self.shop.run(example("from-compose.md", "first"))
         self.shop.run(_CREATE_CATALOG.format(registry=self.shop.registry.host))
         self.data.set_up()
 

@@ -25,7 +25,7 @@ PSQL = f'PGPASSWORD={PASSWORD} psql -At -h "$(hostname)" -c "$1"'
 MYSQL = f'MYSQL_PWD={PASSWORD} mysql -u root -N shop -e "$1"'
 SQLITE = "sqlite3 -cmd '.timeout 30000' /data/app.db \"$1\""
 RECIPES = {
-    "postgres": (example("backup-recipes.md", "postgres"), PSQL, SQL),
+    "postgres": (example("database.md", "postgres"), PSQL, SQL),
     "mysql": (example("backup-recipes.md", "mysql"), MYSQL, SQL),
     "mariadb": (example("backup-recipes.md", "mariadb"), MYSQL.replace("mysql", "mariadb"), SQL),
     "redis": (example("backup-recipes.md", "redis"), "redis-cli -e $1", REDIS),

@@ -31,10 +31,12 @@ def manager(swarm):
     with run_s3(manager.network) as s3:
         keys = f"AWS_ACCESS_KEY_ID={ACCESS_KEY} AWS_SECRET_ACCESS_KEY={SECRET_KEY}\n"
         address = {"https://s3.example.com": s3.url}
-        shell.run(manager, keys + example("backups.md", "repository", address))
-        (shell.home(manager) / "compose.yaml").write_text(example("backups.md", "compose.yaml"))
+        shell.run(manager, keys + example("back-up-data.md", "repository", address))
+        (shell.home(manager) / "compose.yaml").write_text(
+            example("back-up-data.md", "compose.yaml")
+        )
         manager.s3 = s3
-        shell.run(manager, example("backups.md", "back-up"))
+        shell.run(manager, example("back-up-data.md", "back-up"))
         yield manager
 
 
@@ -99,7 +101,7 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
     label("skep.backup.schedule=off")
     label("skep.backup.keep=1")
 
-    output = shell.run(manager, example("backups.md", "check"), timeout_s=240)
+    output = shell.run(manager, example("back-up-data.md", "check"), timeout_s=240)
 
     assert "backups has no errors; the check has read all of its data" in output
     assert count_snapshots(manager, "shop_rows") == 1

@@ -109,8 +109,8 @@ def test_readme_takes_the_shop_from_source_to_three_nodes(tmp_path: Path) -> Non
 
 @pytest.mark.timeout(400)
 def test_docker_command_releases_a_canary_on_three_nodes(tmp_path: Path) -> None:
-    checks = _CHECKS + example("cluster-setup.md", "access") + _ACCESS_CHECKS
-    script = example("cluster-setup.md", "first-cluster", {"make down  ": checks})
+    checks = _CHECKS + example("installation.md", "access") + _ACCESS_CHECKS
+    script = example("installation.md", "first-cluster", {"make down  ": checks})
 
     output = run_on_fresh_machine(script + _LEFTOVERS, tmp_path)
 

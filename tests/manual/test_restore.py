@@ -131,12 +131,12 @@ def test_restore_goes_back_in_time_and_can_be_undone(manager) -> None:
     write(manager, "shop_db", "third")
     assert "add --replace" in shell.run(manager, "skep volume restore shop_rows", 1)
 
-    output = shell.run(manager, example("restore.md", "restore"))
+    output = shell.run(manager, example("back-up-data.md", "restore"))
     assert re.search(r"the data is [\dms ]+ old", output)
     assert read(manager, "shop_db") == "second"
 
     (copy,) = re.findall(r"shop_rows\.replaced-\w+", output)
-    shell.run(manager, example("restore.md", "undo", {"shop_rows.replaced-k3x9q2mw": copy}))
+    shell.run(manager, example("back-up-data.md", "undo", {"shop_rows.replaced-k3x9q2mw": copy}))
     assert read(manager, "shop_db") == "third"
 
     first = json.loads(manager.skep("volume", "backups", "--format=json").splitlines()[0])

@@ -64,12 +64,12 @@ def test_rotation_and_rollback_return_once_all_tasks_have_the_version(
     (shell.home(manager) / "new-password.txt").write_text("new,")
     (shell.home(manager) / "settings.conf").write_text("new")
 
-    output = shell.run(manager, example("secrets.md", "rotate"))
+    output = shell.run(manager, example("use-secrets.md", "rotate"))
 
     assert "password would get version 2.\nweb: 3 tasks would be restarted\n" in output
     assert read_in_tasks(swarm, "/run/secrets/password", "/settings") == ["new,new"] * 3
 
-    output = shell.run(manager, example("secrets.md", "rollback"))
+    output = shell.run(manager, example("use-secrets.md", "rollback"))
 
     assert read_in_tasks(swarm, "/run/secrets/password") == ["old"] * 3
     assert re.search(r"^3 \(current\) .* root@host0 +rollback to 1 +web +-$", output, re.MULTILINE)

@@ -57,14 +57,14 @@ def test_passwords_rotate_under_load_with_no_failed_request(swarm):
         postgres.query("create database shop")
         postgres.query(SCHEMA, "shop")
         address = {"db.example.com": postgres.ip}
-        stack_file = example("secrets.md", "postgres-stack", address | {"1m": "8s", "5s": "1s"})
+        stack_file = example("use-vault.md", "postgres-stack", address | {"1m": "8s", "5s": "1s"})
         (shell.home(manager) / "shop.yml").write_text(stack_file)
         set_up = [
             f"{vault.shell_setup}FIRST_PASSWORD=first\n",
-            example("vault.md", "connect"),
-            example("vault.md", "task-role"),
-            example("secrets.md", "postgres-vault", address),
-            example("secrets.md", "postgres-deploy"),
+            example("use-vault.md", "connect"),
+            example("use-vault.md", "task-role"),
+            example("use-vault.md", "postgres-vault", address),
+            example("use-vault.md", "postgres-deploy"),
         ]
         shell.run(manager, "".join(set_up))
         task_ids = {task["ID"] for task in running_tasks(manager, "shop_web")}
@@ -84,7 +84,7 @@ def test_passwords_rotate_under_load_with_no_failed_request(swarm):
         client = Path("/run/netns", lan.namespace(2))
         with steady_load(client, manager.address, 8080, REQUESTS_PER_S) as requests:
             wait_for_visits(old_users)
-            shell.run(manager, example("secrets.md", "postgres-rotate"))
+            shell.run(manager, example("use-vault.md", "postgres-rotate"))
             wait_until(lambda: old_users.isdisjoint(postgres.list_vault_users()), "revocation", 60)
             new_users = set(postgres.list_vault_users())
             wait_for_visits(new_users)

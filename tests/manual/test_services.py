@@ -44,7 +44,7 @@ def test_service_rolls_back_to_a_revision(manager: Host) -> None:
     for version in "234":
         manager.docker("service", "update", "-d", "--env-add", f"V={version}", "web")
 
-    shell.run(manager, example("services.md", "history"))
+    shell.run(manager, example("roll-back.md", "service-history"))
 
     wait_until(
         lambda: (
@@ -62,20 +62,20 @@ def test_tasks_move_to_a_node_that_returns(swarm: Cluster, manager: Host) -> Non
     wait_for_tasks(manager, "web", 3)
     manager.docker("node", "update", "--availability", "active", "host2")
 
-    shell.run(manager, example("services.md", "rebalance"))
+    shell.run(manager, example("scale-a-service.md", "rebalance"))
 
     wait_until(lambda: bool(swarm[2].docker("ps", "-q").stdout), "a task on the empty node", 60)
 
 
 def test_job_runs_on_its_cron_schedule(swarm: Cluster, manager: Host) -> None:
     create_image(swarm, "backup:1", "true")
-    shell.run(manager, example("services.md", "schedule"))
-    listing = shell.run(manager, example("services.md", "run-now"))
+    shell.run(manager, example("run-jobs.md", "schedule"))
+    listing = shell.run(manager, example("run-jobs.md", "run-now"))
     wait_until(lambda: bool(tasks(manager, "backup")), "the forced run")
     assert re.search(r"backup +0 3 \* \* \* +Europe/Berlin +\d{4}-", listing)
     manager.docker("service", "rm", "backup")
 
-    shell.run(manager, example("services.md", "schedule", {"0 3 * * *": "*/5 * * * * *"}))
+    shell.run(manager, example("run-jobs.md", "schedule", {"0 3 * * *": "*/5 * * * * *"}))
 
     wait_until(
         lambda: "complete" in [task["Status"]["State"] for task in tasks(manager, "backup")],

@@ -63,24 +63,22 @@ def test_first_policy_pins_a_signed_image_and_refuses_an_unsigned_one(swarm, reg
     manager, digest = swarm[0], push(registry, "shop/web", "1")
     push(registry, "shop/web", "2")
     setup = f"export COSIGN_PASSWORD= HOME=$PWD PATH={require_program('cosign').parent}:$PATH\n"
-    sign = example("signed-images.md", "sign", registry.names).replace(
+    sign = example("sign-images.md", "sign", registry.names).replace(
         "cosign sign", f"cosign sign {' '.join(OFFLINE)}"
     )
     shell.run(manager, setup + sign)
     (shell.home(manager) / "trust.yaml").write_text(
-        example("signed-images.md", "trust.yaml", registry.names)
+        example("sign-images.md", "trust.yaml", registry.names)
     )
 
     output = shell.run(
-        manager, example("signed-images.md", "apply", registry.names).replace("create", "create -d")
+        manager, example("sign-images.md", "apply", registry.names).replace("create", "create -d")
     )
 
     assert ["Signed", "by:", "release"] in map(str.split, output.splitlines())
     assert get_image(manager, "web") == f"{registry.host}/shop/web:1@{digest}"
     wait_for_tasks(manager, "web", 1)
-    refusal = shell.run(
-        manager, example("signed-images.md", "refused", registry.names), exit_code=1
-    )
+    refusal = shell.run(manager, example("sign-images.md", "refused", registry.names), exit_code=1)
     assert "the trust policy refuses image" in refusal
     assert "no signature was found" in refusal
 
@@ -140,7 +138,7 @@ def test_stack_is_refused_whole_until_notation_has_signed_its_image(swarm, regis
     rule = f"  - {{repositories: {registry.host}/vendor/*, signers: vendor}}\n"
     apply(
         manager,
-        example("signed-images.md", "trust.yaml", registry.names).replace(
+        example("sign-images.md", "trust.yaml", registry.names).replace(
             "rules:\n", f"{signer}rules:\n{rule}"
         ),
     )
@@ -157,7 +155,7 @@ def test_stack_is_refused_whole_until_notation_has_signed_its_image(swarm, regis
 
 
 def test_warn_mode_reaches_docker_events_and_status(swarm, registry):
-    manager, strict = swarm[0], example("signed-images.md", "trust.yaml", registry.names)
+    manager, strict = swarm[0], example("sign-images.md", "trust.yaml", registry.names)
     image = f"{registry.host}/shop/web:2"
     apply(manager, strict.replace("mode: refuse", "mode: warn"))
 
@@ -202,14 +200,14 @@ def test_keyless_verifiers_run_only_while_the_policy_has_such_a_signer(swarm, re
     wait_until(lambda: not is_alive(orphan), "the verifier to exit with its daemon")
     wait_until(lambda: count_verifiers() == [2, 1, 1], "a new verifier")
 
-    apply(manager, example("signed-images.md", "trust.yaml", registry.names))
+    apply(manager, example("sign-images.md", "trust.yaml", registry.names))
     wait_until(lambda: count_verifiers() == [0, 0, 0], "the verifiers to exit")
 
 
 def test_catch_all_refuses_local_images_even_under_an_allowed_name(swarm, registry):
     manager, tool = swarm[0], f"{registry.host}/tools/sh"
     push(registry, "tools/sh", "1")
-    apply(manager, example("signed-images.md", "strict.yaml", registry.names))
+    apply(manager, example("sign-images.md", "strict.yaml", registry.names))
     wait_until(lambda: "policy refuses" in try_create(manager, "busybox"), "the new policy")
     manager.docker("tag", "busybox", f"{tool}:2")
     assert "was not pulled from" in try_create(manager, f"{tool}:2")

@@ -121,7 +121,7 @@ def test_slot_moves_with_its_data(swarm, manager) -> None:
     manager.docker("node", "update", "--availability", "active", manager.hostname)
     assert "is in use" in shell.run(manager, f"skep claim move db.1 {manager.hostname}", 1)
 
-    output = shell.run(manager, f"NODE={manager.hostname}\n" + example("stateful.md", "move"))
+    output = shell.run(manager, f"NODE={manager.hostname}\n" + example("move-data.md", "move"))
 
     assert f"db-data-1 is now on {manager.hostname}\n" in output
     assert find_host(swarm, "db.1") is manager
@@ -133,9 +133,9 @@ def test_slot_moves_with_its_data(swarm, manager) -> None:
 def test_drain_takes_the_data_along(swarm, manager) -> None:
     ids = read_id(swarm, 1), read_id(swarm, 2)
     flush = {"psql -U postgres -c CHECKPOINT": "touch /data/flushed"}
-    shell.run(manager, example("stateful.md", "flush", flush))
+    shell.run(manager, example("move-data.md", "flush", flush))
 
-    shell.run(manager, f"NODE={manager.hostname}\n" + example("stateful.md", "drain"))
+    shell.run(manager, f"NODE={manager.hostname}\n" + example("move-data.md", "drain"))
 
     assert manager not in (find_host(swarm, "db.1"), find_host(swarm, "db.2"))
     assert (read_id(swarm, 1), read_id(swarm, 2)) == ids

@@ -57,12 +57,12 @@ def shop() -> Iterator[Shop]:
         shop.manager.flags = (*shop.manager.flags, "--metrics-addr", f"{shop.manager.address}:9323")
         create_swarm(hosts, managers=3, heartbeat="5s")
         load_busybox(hosts)
-        stack_file = example("vault.md", "stack-file", {"30s": "1s"})
+        stack_file = example("use-vault.md", "stack-file", {"30s": "1s"})
         (shell.home(shop.manager) / "shop.yml").write_text(stack_file)
-        shop.run(example("vault.md", "connect") + example("vault.md", "sync-role"))
+        shop.run(example("use-vault.md", "connect") + example("use-vault.md", "sync-role"))
         # A new KV engine refuses requests for a moment.
         wait_until(lambda: vault.request("GET", "secret/config")[0] == 200, "the KV engine", 60)
-        shop.run(example("vault.md", "deploy", {"--detach=false": "--detach"}))
+        shop.run(example("use-vault.md", "deploy", {"--detach=false": "--detach"}))
         shop.wait_for_output("second", "service", "logs", SERVICE)
         wait_for_tasks(shop.manager, SERVICE, 1)
         yield shop

@@ -85,15 +85,15 @@ def wait_until_connected(manager: Host, count: int) -> None:
 
 
 def test_enable_and_rotate_fail_no_request(swarm: Cluster, manager: Host) -> None:
-    assert shell.run(manager, example("wireguard.md", "is-encrypted")) == "false\n"
+    assert shell.run(manager, example("span-providers.md", "is-encrypted")) == "false\n"
 
     with no_request_fails(manager, swarm[2]):
-        output = shell.run(manager, example("wireguard.md", "enable"))
+        output = shell.run(manager, example("span-providers.md", "enable"))
         old_keys = {node["PublicKey"] for node in get_status(manager)["Nodes"]}
-        shell.run(manager, example("wireguard.md", "rotate"))
+        shell.run(manager, example("span-providers.md", "rotate"))
 
     assert "WireGuard is on: traffic between nodes is encrypted" in output
-    assert shell.run(manager, example("wireguard.md", "is-encrypted")) == "true\n"
+    assert shell.run(manager, example("span-providers.md", "is-encrypted")) == "true\n"
     new_keys = {node["PublicKey"] for node in get_status(manager)["Nodes"]}
     assert (len(new_keys), new_keys & old_keys) == (3, set())
     assert {key for host in swarm for key in read_keys(host)} == new_keys

@@ -32,7 +32,7 @@ def test_manual_releases_a_canary_and_a_rotation_reaches_every_task():
         "make down  ": _ROTATION,
         "=canary ": "=canary --label skep.rollout.bake=1s --label skep.rollout.min-requests=0 ",
     }
-    script = example("cluster-setup.md", "first-cluster", changes)
+    script = example("installation.md", "first-cluster", changes)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 
     result = subprocess.run(

@@ -58,7 +58,7 @@ def swarm_with_traefik(flags: str = "") -> Iterator[Cluster]:
         load_busybox(hosts)
         load_web(hosts, {tag: VERSIONS[tag] for tag in ("1", "2")})
         image = {"traefik:v3": f"{TRAEFIK_COMMAND} {flags}"}
-        shell.run(manager, example("proxies.md", "traefik", image))
+        shell.run(manager, example("own-proxy.md", "traefik", image))
         yield hosts
 
 

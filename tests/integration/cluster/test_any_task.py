@@ -339,8 +339,8 @@ def test_run_passes_an_interrupt_on_and_cleans_up_when_terminated(
 
 
 def test_run_examples_of_the_manual(follower: Host) -> None:
-    note = shell.run(follower, example("tasks.md", "run"))
-    report = shell.run(follower, example("tasks.md", "run-job"))
+    note = shell.run(follower, example("run-jobs.md", "run"))
+    report = shell.run(follower, example("run-jobs.md", "run-job"))
     follower.docker("service", "update", "-d", "--args", "sh -c 'echo no >&2; exit 3'", "report")
 
     code, output, errors = run(follower, "report")
@@ -354,8 +354,8 @@ def test_examples_of_the_manual(follower: Host) -> None:
     on_worker = {
         "--replicas 2": "--replicas 2 --constraint node.role==worker --stop-grace-period 0s"
     }
-    shell.run(follower, example("tasks.md", "commands", on_worker))
-    with shell.start(follower, example("tasks.md", "port-forward")) as port_forward:
+    shell.run(follower, example("debug-a-task.md", "commands", on_worker))
+    with shell.start(follower, example("debug-a-task.md", "port-forward")) as port_forward:
         try:
             assert port_forward.stdout is not None
             assert port_forward.stdout.readline().startswith("Forwarding from 127.0.0.1:8080 -> ")

@@ -78,7 +78,7 @@ def test_port_admits_nobody_until_the_first_administrator_logs_in(swarm: Cluster
         request(swarm, manager, p, "--cacert ca.pem") for p in ("/_ping", "/info", "/nodes")
     ]
 
-    printed = shell.run(manager, example("login.md", "open"))
+    printed = shell.run(manager, example("use-a-laptop.md", "open"))
     [command], [token] = re.findall("skep login .*", printed), re.findall(r"skep_once_\w+", printed)
     output = on_laptop(swarm, f"echo {token} | {command} --token-stdin --use; docker node ls")
 
@@ -122,7 +122,7 @@ def test_worker_has_a_context_but_cannot_pose_as_a_manager_or_get_a_token(swarm:
     worker, names = swarm[2], {"node3": "host2"}
     offer = log_in(swarm)
 
-    on_laptop(swarm, example("login.md", "worker", names))
+    on_laptop(swarm, example("use-a-laptop.md", "worker", names))
     on_laptop(
         swarm, example("login.md", "worker-variables", names | {"192.0.2.13": worker.address})
     )
@@ -138,10 +138,10 @@ def test_worker_has_a_context_but_cannot_pose_as_a_manager_or_get_a_token(swarm:
 def test_token_verifies_the_manager_for_skep_curl_and_docker_py(swarm: Cluster) -> None:
     manager, names = swarm[0], {"node1": swarm[0].address}
     grant = "skep grant add viewer --user monitor --scope '*'; rm ca.pem"
-    shell.run(manager, example("login.md", "token") + grant)
+    shell.run(manager, example("use-a-laptop.md", "token") + grant)
     script = shlex.quote(example("login.md", "docker-py", names))
 
-    commands = example("login.md", "use-token", names)
+    commands = example("use-a-laptop.md", "use-token", names)
     output = on_laptop(swarm, f"{commands}{sys.executable} -c {script}")
 
     assert ("monitor" in output, '"Hostname":"host2"' in output, "'host2'" in output) == (True,) * 3

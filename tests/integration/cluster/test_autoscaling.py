@@ -43,11 +43,11 @@ _RULES = (
 @pytest.fixture(scope="module")
 def manager(swarm):
     load_web(swarm, {"1": {}, "2": {}})
-    stack = example("autoscaling.md", "stack.yml", _STACK_CHANGES)
+    stack = example("scale-a-service.md", "stack.yml", _STACK_CHANGES)
     (shell.home(swarm[0]) / "stack.yml").write_text(stack)
     shell.run(swarm[0], "docker stack deploy -d -c stack.yml shop")
     changes = {"create": "create -d", "0.5": "0.002", "max=10": "max=2"}
-    shell.run(swarm[0], example("autoscaling.md", "cpu", changes))
+    shell.run(swarm[0], example("scale-a-service.md", "cpu", changes))
     return swarm[0]
 
 
@@ -101,7 +101,7 @@ def test_services_grow_with_their_load_and_keep_the_count_in_deploys(swarm, mana
 
         assert {task["ID"] for task in running_tasks(manager, "shop_web")} == before
     assert tally.failures == []
-    output = shell.run(manager, example("autoscaling.md", "status"))
+    output = shell.run(manager, example("scale-a-service.md", "status"))
     assert "1 -> 2     cpu: " in output
     events = (
         "events",

@@ -141,7 +141,7 @@ def browser(manager: Host, laptop: Host) -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def one_time_address(manager: Host, laptop: Host) -> Iterator[str]:
-    command = example("dashboard.md", "open").strip()
+    command = example("watch-a-cluster.md", "open").strip()
     with shell.start(
         laptop, f"exec {command} -H {manager.url} --no-open 2> dashboard.log"
     ) as process:

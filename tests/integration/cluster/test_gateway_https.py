@@ -133,7 +133,7 @@ def test_analysis_aborts_a_bad_canary_and_a_follower_reports_its_metrics(swarm, 
 def test_opening_example_catches_a_bad_canary_behind_https(swarm, manager, pebble):
     options = f'resolve="{HOST}:443:{swarm[1].address}"\ncacert="{pebble.root}"\nnoproxy="*"\n'
     (shell.home(manager) / ".curlrc").write_text(options)
-    commands = example("rollouts.md", "opening")
+    commands = example("canary.md", "opening")
     assert len(commands.splitlines()) <= 10
     # The swarm exists. The client in the background ends with the commands.
     prelude = "export CURL_HOME=$PWD; trap 'kill $(jobs -p) || :' EXIT"
@@ -188,15 +188,15 @@ def test_certificate_from_a_secret_is_rotated_without_touching_tasks(swarm, mana
     first, second = make_certificate(HOST), make_certificate(HOST)
     (home / "fullchain.pem").write_bytes(first.chain)
     (home / "privkey.pem").write_bytes(first.key)
-    shell.run(manager, example("gateway.md", "certificate-secret"))
+    shell.run(manager, example("dns-and-https.md", "certificate-secret"))
     wait_for_https(swarm, HOST, home / "fullchain.pem")
     tasks = [task["ID"] for task in running_tasks(manager, "web")]
 
     (home / "privkey.pem").write_bytes(second.key)
-    refusal = shell.run(manager, example("gateway.md", "certificate-rotation"), 1)
+    refusal = shell.run(manager, example("dns-and-https.md", "certificate-rotation"), 1)
     assert "does not match the certificate" in refusal
     (home / "fullchain.pem").write_bytes(second.chain)
-    rotation = shell.run(manager, example("gateway.md", "certificate-rotation"))
+    rotation = shell.run(manager, example("dns-and-https.md", "certificate-rotation"))
 
     assert "it goes to web" in rotation
     wait_for_https(swarm, HOST, home / "fullchain.pem")

@@ -51,7 +51,7 @@ def wait_for_version(swarm, version, headers, port=8082, path="/"):
 
 
 def test_services_share_a_host_name_by_paths(swarm):
-    output = shell.run(swarm[0], example("gateway.md", "hosts"))
+    output = shell.run(swarm[0], example("dns-and-https.md", "hosts"))
 
     assert '"version":"2"' in output
     for host in swarm:

@@ -56,7 +56,7 @@ def login(password):
 
 
 def test_redirect_prefix_headers_limits_and_maintenance(swarm):
-    run(swarm, example("gateway-options.md", "redirect"))
+    run(swarm, example("protect-a-site.md", "redirect"))
     run(swarm, example("gateway-options.md", "prefix"))
     redirect = wait_for(swarm, 308, "www.example.com", "/cart?id=7")
     assert redirect.headers["location"] == "http://example.com/cart?id=7"
@@ -73,33 +73,33 @@ def test_redirect_prefix_headers_limits_and_maintenance(swarm):
     wait_for(swarm, 200, "example.com", having=lambda r: policy in r.headers.values())
     wait_for(swarm, 413, "example.com", "/api", **{"Content-Length": str(10 * 2**20 + 1)})
 
-    run(swarm, example("gateway-options.md", "maintenance"))
+    run(swarm, example("protect-a-site.md", "maintenance"))
     page = wait_for(swarm, 503, "example.com")
     assert (b"14:00 &lt;UTC&gt;." in page.body, page.headers["retry-after"]) == (True, "300")
-    run(swarm, example("gateway-options.md", "maintenance-page"))
+    run(swarm, example("protect-a-site.md", "maintenance-page"))
     wait_for(swarm, 503, "example.com", having=lambda r: r.body == b"<h1>Back soon</h1>\n")
     shell.run(swarm[0], "printf '{}' | skep config rotate closed-page -")
     wait_for(swarm, 503, "example.com", having=lambda r: r.body == b"{}")
-    run(swarm, example("gateway-options.md", "maintenance-end"))
+    run(swarm, example("protect-a-site.md", "maintenance-end"))
     wait_for(swarm, 200, "example.com")
     assert swarm[0].docker("service", "ps", "-q", "shop", "api").stdout == tasks
 
 
 def test_password_and_addresses_guard_the_name_and_the_port(swarm):
     host = "staging.example.com"
-    run(swarm, example("gateway-options.md", "password"))
+    run(swarm, example("protect-a-site.md", "password"))
     for port in (80, 8091):
         wait_for(swarm, 200, host, port=port, **login("correct horse"))
         wait_for(swarm, 401, host, port=port)
 
-    run(swarm, example("gateway-options.md", "password-rotation"))
+    run(swarm, example("protect-a-site.md", "password-rotation"))
     wait_for(swarm, 401, host, **login("correct horse"))
     wait_for(swarm, 200, host, **login("battery staple"))
     read_log = partial(shell.run, swarm[0], "skep gateway logs")
     wait_until(lambda: "password is missing or wrong" in read_log(), "the refusal in the log")
     assert "horse" not in read_log()
 
-    run(swarm, example("gateway-options.md", "addresses"))
+    run(swarm, example("protect-a-site.md", "addresses"))
     wait_for(swarm, 403, host, **login("battery staple"), **{"X-Forwarded-For": "203.0.113.7"})
     label = f"skep.http.allowed-addresses={swarm[0].address}"
     swarm[0].docker("service", "update", "-d", "--label-add", label, "staging")
@@ -119,7 +119,7 @@ def test_password_and_addresses_guard_the_name_and_the_port(swarm):
 
 def test_stack_file_needs_to_mount_neither_the_secret_nor_the_page(swarm):
     directory, host = shell.home(swarm[0]), "wiki.example.com"
-    (directory / "wiki.yaml").write_text(example("gateway-options.md", "stack"))
+    (directory / "wiki.yaml").write_text(example("protect-a-site.md", "stack"))
     (directory / "closed.html").write_text("closed")
     shell.run(
         swarm[0], "htpasswd -cb users.htpasswd alice secret\nskep stack deploy -c wiki.yaml wiki"

@@ -143,7 +143,7 @@ def test_manuals_stack_gets_new_leases_by_a_rotation_and_not_by_a_deploy(
     offline = "deploy --resolve-image never"
     deploy, rotate = example("vault.md", "new-leases", {"deploy": offline}).splitlines()
     try:
-        shell.run(manager, vault.shell_setup + example("vault.md", "task-role") + deploy)
+        shell.run(manager, vault.shell_setup + example("use-vault.md", "task-role") + deploy)
         started = wait_for_tasks(manager, "shop_api", 2)
         old_users = set(postgres.list_vault_users())
         shell.run(manager, f"docker stack {offline} -d -c leases.yml shop")

@@ -91,16 +91,18 @@ def run_on_laptop(host: Host, commands: str) -> str:
 
 def test_manual_adds_a_user_who_logs_in_and_out(swarm: Cluster, container: str) -> None:
     _, follower, worker = swarm
-    shell.run(follower, example("login.md", "add-user"))
+    shell.run(follower, example("use-a-laptop.md", "add-user"))
 
-    login = example("login.md", "login", {"node1": f"{follower.address} --tlscacert ca.pem"})
+    login = example("use-a-laptop.md", "login", {"node1": f"{follower.address} --tlscacert ca.pem"})
     output = run_on_laptop(follower, login)
-    listing = run_on_laptop(follower, example("login.md", "worker", {"node3": worker.address}))
+    listing = run_on_laptop(
+        follower, example("use-a-laptop.md", "worker", {"node3": worker.address})
+    )
     variables = example(
         "login.md", "worker-variables", {"192.0.2.13": worker.address, "node3": worker.address}
     )
     assert container[:12] in run_on_laptop(follower, variables)
-    run_on_laptop(follower, example("login.md", "logout"))
+    run_on_laptop(follower, example("use-a-laptop.md", "logout"))
 
     assert ("shop_web" in output, "alice" in output, container[:12] in listing) == (True,) * 3
     assert run_on_laptop(follower, "docker context ls -q") == "default\n"
@@ -130,12 +132,12 @@ def test_renewal_and_logout_include_the_context_of_a_worker(swarm: Cluster) -> N
 def test_manual_uses_a_token_with_skep_curl_and_docker_py(swarm: Cluster) -> None:
     follower, names = swarm[1], {"node1": swarm[1].address}
     grant = "skep grant add viewer --user monitor --scope '*'"
-    shell.run(follower, example("login.md", "token") + grant)
+    shell.run(follower, example("use-a-laptop.md", "token") + grant)
     own_ca = {
         "skep cluster tls-ca node1 > ca.pem": "",
         "--tlsverify": "--tlsverify --tlscacert ca.pem",
     }
-    commands = example("login.md", "use-token", own_ca | names)
+    commands = example("use-a-laptop.md", "use-token", own_ca | names)
     script = shlex.quote(example("login.md", "docker-py", names))
 
     output = run_on_laptop(follower, f"{commands}{sys.executable} -c {script}")

@@ -93,13 +93,13 @@ def test_drain_of_single_replicas_fails_no_request(cluster, manager):
     for name in ("web", "site", "logs", "db", "files"):
         wait_for_tasks(manager, name, 1)
     manager.skep("node", "activate", "host0", "host1")
-    shell.run(manager, example("maintenance.md", "budget"))
+    shell.run(manager, example("maintain-a-node.md", "budget"))
     netns = host_netns(manager)
     for host in cluster[1:]:
         wait_until_routed(netns, host.address, 8081, "1")
         wait_for_port(manager, host.address, 8080)
 
-    plan = shell.run(manager, example("maintenance.md", "plan"))
+    plan = shell.run(manager, example("maintain-a-node.md", "plan"))
     assert "with an empty volume uploads: its data stays on host2" in plan
     assert "db.1 will be down: it waits for the volume data on host2" in plan
     assert manager.get("/nodes/host2")["Spec"]["Availability"] == "active"
@@ -109,7 +109,7 @@ def test_drain_of_single_replicas_fails_no_request(cluster, manager):
             stack.enter_context(steady_load(netns, host.address, port, 40))
             for host, port in ((cluster[1], 8080), (drained, 8080), (drained, 8081))
         ]
-        output = shell.run(manager, example("maintenance.md", "drain"))
+        output = shell.run(manager, example("maintain-a-node.md", "drain"))
 
     assert [load.lost for load in loads] == [[], [], []]
     assert all(load.sent for load in loads)
@@ -117,7 +117,7 @@ def test_drain_of_single_replicas_fails_no_request(cluster, manager):
     assert "db.1 is not running: " in output
     assert "with an empty volume uploads: its data stays on host2" in output
     assert drained.docker("ps", "-q").stdout == ""
-    shell.run(manager, example("maintenance.md", "activate"))
+    shell.run(manager, example("maintain-a-node.md", "activate"))
     assert wait_for_tasks(manager, "db", 1)[0]["NodeID"] == drained.info()["NodeID"]
 
     def has_left_data():

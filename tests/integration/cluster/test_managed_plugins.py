@@ -226,7 +226,7 @@ def test_trust_policy_admits_only_signed_plugins(host, registry, tmp_path):
     name, _ = push_layers(registry, "shop/signed", {"file": b""})
     cosign, policy = Cosign(tmp_path), tmp_path / "trust.yaml"
     (tmp_path / "cosign.pub").write_text(cosign.public_key)
-    policy.write_text(example("signed-images.md", "trust.yaml", registry.names))
+    policy.write_text(example("sign-images.md", "trust.yaml", registry.names))
     reload_daemon(host, {"insecure-registries": [registry.host], "trust-policy": str(policy)})
 
     assert "no signature was found" in refuse(host, "plugin", "install", GRANT, name)

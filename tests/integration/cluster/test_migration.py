@@ -149,7 +149,7 @@ def test_container_keeps_its_image_after_the_tag_moved(daemons):
         docker.docker("commit", "maker", "db:latest")
         start_container(docker, f"db{version}", image="db")
 
-    run_example(docker, skep, example("install.md", "migrate"))
+    run_example(docker, skep, example("take-over-docker.md", "migrate"))
 
     assert [shell(skep, name, "cat /version") for name in ("db1", "db2")] == ["1\n", "2\n"]
     assert skep.inspect("db2")["Config"]["Image"] == "db"
@@ -313,12 +313,12 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(daemons):
 
     wait_until(lambda: states() == ["complete", "running"], "the old tasks", 60)
     before = docker.get("/services/web")["Spec"]
-    save_output = run_example(docker, skep, example("install.md", "save-swarm"))
+    save_output = run_example(docker, skep, example("take-over-docker.md", "save-swarm"))
     assert "secret unused cannot be read" in save_output
     wait_until(lambda: not docker.get("/containers/json?all=1"), "the old tasks' end")
 
     address = {"swarm init": f"swarm init --advertise-addr {skep.address}"}
-    first = run_example(docker, skep, example("install.md", "load-swarm", address), code=1)
+    first = run_example(docker, skep, example("take-over-docker.md", "load-swarm", address), code=1)
     skep.docker("secret", "create", "unused", "-", stdin=b"other")
     migrate(docker, skep, "--load-swarm", str(file))
 

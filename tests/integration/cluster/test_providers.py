@@ -50,7 +50,7 @@ def ci(swarm: Cluster) -> Iterator[JobIssuer]:
 def host(swarm: Cluster, corp: PersonProvider, ci: JobIssuer) -> Host:
     """Apply the manual's policy, with a provider for jobs; return a follower."""
     issuer = {"https://sso.example.com": f"{corp.issuer}\n    ca-file: {corp.ca}"}
-    provider, scopes = example("providers.md", "policy", issuer).split("scopes:\n", 1)
+    provider, scopes = example("single-sign-on.md", "policy", issuer).split("scopes:\n", 1)
     jobs = _JOB_POLICY.format(ci=ci, audience=AUDIENCE)
     host = swarm[1]
     path = shell.home(host) / "access.yaml"
@@ -81,7 +81,7 @@ def test_browser_login_gives_the_rights_of_the_current_groups(host: Host, corp: 
     browser = corp.build_browser("alice")
 
     own_ca = {'--ca-fingerprint "$CA_FINGERPRINT"': "--tlscacert ca.pem"}
-    login = example("providers.md", "login", own_ca)
+    login = example("single-sign-on.md", "login", own_ca)
     assert "as corp:alice" in run(host, "alice", login, BROWSER=browser)
     run(host, "alice", "echo hello | docker --context prod config create shop_page -")
     assert "permission denied" in run(host, "alice", "docker --context prod swarm unlock-key", 1)

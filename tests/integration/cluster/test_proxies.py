@@ -40,7 +40,7 @@ def manager() -> Iterator[Host]:
 @pytest.fixture(scope="module")
 def canary(manager: Host) -> Site:
     """Run the manual's service with 7 % on one new task, beside three old ones."""
-    shell.run(manager, example("proxies.md", "web"))
+    shell.run(manager, example("own-proxy.md", "web"))
     wait_for_tasks(manager, "web", 3)
     site = Site(manager, TRAEFIK_PORT, HOST["Host"])
     site.wait_for(
@@ -87,7 +87,7 @@ def test_share_holds_behind_traefik_with_lbswarm(canary: Site) -> None:
 @pytest.mark.usefixtures("canary")
 def test_share_holds_behind_nginx(manager: Host) -> None:
     settings = "daemon off; master_process off; user root root; pid /pid;"
-    config = example("proxies.md", "nginx.conf")
+    config = example("own-proxy.md", "nginx.conf")
 
     assert_share_on_one_connection(
         start_proxy(manager, "nginx", 8001, config, NGINX, "-c", "/conf", "-g", settings)
@@ -96,7 +96,7 @@ def test_share_holds_behind_nginx(manager: Host) -> None:
 
 @pytest.mark.usefixtures("canary")
 def test_share_holds_behind_haproxy(manager: Host) -> None:
-    config = example("proxies.md", "haproxy.cfg")
+    config = example("own-proxy.md", "haproxy.cfg")
 
     assert_share_on_one_connection(
         start_proxy(manager, "haproxy", 8002, config, HAPROXY, "-n", "100", "-db", "-f", "/conf")

@@ -81,7 +81,7 @@ def test_nginx_reloads_its_config_and_keeps_its_tasks(manager: Host) -> None:
     tmpfs = [f"--mount=type=tmpfs,dst=/var/{directory}/nginx" for directory in ("lib", "log")]
     flags = [*SYSTEM_MOUNTS, *tmpfs, *QUICK, "--update-parallelism=0", "--stop-grace-period=0s"]
     image = {"=signal nginx": f"=signal {' '.join(flags)} busybox {NGINX}"}
-    create, _, rotation = example("secrets.md", "reload", image).rpartition("skep ")
+    create, _, rotation = example("use-secrets.md", "reload", image).rpartition("skep ")
 
     def answers(status: int) -> bool:
         try:

@@ -143,21 +143,21 @@ def deploy(manager: Host, commands: str, exit_code: int) -> str:
 
 
 def test_canary_blue_green_switch_and_smoke_test(swarm: Cluster, manager: Host) -> None:
-    shell.run(manager, example("rollouts.md", "canary", {"10:5m": "10:1s"}))
+    shell.run(manager, example("canary.md", "canary", {"10:5m": "10:1s"}))
     assert status(manager, "web")["Share"] == 50
     wait_for_versions(swarm, 8080, {"1", "2"})
     shell.run(manager, "skep rollout status --watch --timeout 100ms web", exit_code=4)
 
-    assert "aborted by hand" in shell.run(manager, example("rollouts.md", "abort"))
+    assert "aborted by hand" in shell.run(manager, example("canary.md", "abort"))
     assert status(manager, "web")["Share"] == 50
-    shell.run(manager, example("rollouts.md", "promote"))
+    shell.run(manager, example("canary.md", "promote"))
     wait_for_versions(swarm, 8080, {"2"})
 
-    shell.run(manager, example("rollouts.md", "blue-green"))
+    shell.run(manager, example("blue-green.md", "blue-green"))
     assert [status(manager, "web")[key] for key in ("Share", "NewTasks")] == [0, 4]
     wait_for_versions(swarm, 8080, {"2"})
 
-    shell.run(manager, example("rollouts.md", "smoke"))
+    shell.run(manager, example("blue-green.md", "smoke"))
     shell.run(manager, "skep rollout promote web")
     wait_for_versions(swarm, 8080, {"4"})
 

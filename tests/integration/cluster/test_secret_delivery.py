@@ -82,7 +82,7 @@ def search_disks(swarm: Cluster, value: str) -> list[str]:
 def test_variable_of_the_manual_reaches_a_service_and_a_stack(swarm: Cluster) -> None:
     manager = swarm[0]
     (shell.home(manager) / "db-password.txt").write_text("from a file\n")
-    (shell.home(manager) / "shop.yaml").write_text(example("secrets.md", "variable-stack"))
+    (shell.home(manager) / "shop.yaml").write_text(example("use-secrets.md", "variable-stack"))
 
     shell.run(manager, "docker stack deploy --detach -c shop.yaml shop")
     shell.run(manager, example("secrets.md", "variable").replace("--quiet", "--detach"))
@@ -98,7 +98,7 @@ def test_lines_of_a_secret_are_variables_and_no_plan_prints_a_value(swarm: Clust
     stop_signal: KILL
     deploy: {update_config: {monitor: 1ms}, rollback_config: {monitor: 1ms}}
     env_file:"""
-    (home / "file.yaml").write_text(example("secrets.md", "env-stack", {"env_file:": quick}))
+    (home / "file.yaml").write_text(example("use-secrets.md", "env-stack", {"env_file:": quick}))
     command = {"env_file:": quick, "sops -d production.enc.env": "cat production.env"}
     (home / "command.yaml").write_text(example("secrets.md", "command-stack", command))
     (home / "production.env").write_text(f"\ufeffexport A='{value}\r\n1'\r\nOWN=lost\r\n")

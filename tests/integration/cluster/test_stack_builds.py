@@ -53,13 +53,11 @@ def fetch_page(manager):
 
 
 def test_manual_deploys_a_change_and_an_unchanged_source_replaces_no_task(manager):
-    compose = example(
-        "deploy-from-source.md", "compose.yaml", {"replicas: 3": f"replicas: 3, {QUICK}"}
-    )
-    dockerfile = example("deploy-from-source.md", "Dockerfile")
+    compose = example("deploy-a-stack.md", "compose.yaml", {"replicas: 3": f"replicas: 3, {QUICK}"})
+    dockerfile = example("deploy-a-stack.md", "Dockerfile")
     write(manager, {"compose.yaml": compose, "Dockerfile": dockerfile, "index.html": "version 1\n"})
 
-    output = shell.run(manager, example("deploy-from-source.md", "deploy"))
+    output = shell.run(manager, example("deploy-a-stack.md", "deploy"))
 
     assert "Warning" not in output
     assert f"* build hello-web for linux/amd64 on {manager.hostname}: its source" in output

@@ -72,7 +72,7 @@ def follower(swarm: Cluster) -> Host:
     host = next(host for host in swarm if host is not leader_of(swarm))
     files = {
         "blog.yml": example(
-            "stacks.md", "blog.yml", {"update_config: {order: start-first}": QUICK}
+            "deploy-a-stack.md", "blog.yml", {"update_config: {order: start-first}": QUICK}
         ),
         "canary.yml": example("stacks.md", "canary.yml", {"10m": "1s"}),
         "idle.yml": IDLE,
@@ -121,16 +121,16 @@ def list_stack_objects(manager: Host) -> list[str]:
 
 @pytest.mark.timeout(300)  # five deploys, and the start and end of a swarm of its own
 def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower: Host) -> None:
-    output = shell.run(follower, example("stacks.md", "first", LOCAL))
+    output = shell.run(follower, example("deploy-a-stack.md", "first", LOCAL))
     assert output.endswith("Revision 1 of stack blog is deployed.\n")
     assert list_images(follower) == ["blog:1"] * 3
 
-    output = shell.run(follower, example("stacks.md", "plan", LOCAL))
+    output = shell.run(follower, example("deploy-a-stack.md", "plan", LOCAL))
     assert "~ service blog_web (3 tasks replaced)" in output
     assert "    Image: blog:1 -> blog:2" in output
 
     (shell.home(follower) / "api-key.txt").write_text("second")
-    shell.run(follower, example("stacks.md", "planned", LOCAL))
+    shell.run(follower, example("deploy-a-stack.md", "planned", LOCAL))
     assert list_images(follower) == ["blog:2"] * 3
     wait_until(lambda: fetch_key(follower) == "second", "the new key", 60)
 
@@ -138,7 +138,7 @@ def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower:
     assert "Revision 3 of stack blog is paused" in output
     assert list_images(follower) == ["blog:3"] * 3
 
-    output = shell.run(follower, example("stacks.md", "history"))
+    output = shell.run(follower, example("roll-back.md", "history"))
     assert output.endswith("Revision 4 of stack blog is deployed.\n")
     assert list_images(follower) == ["blog:1"] * 3
 

@@ -111,15 +111,15 @@ def test_follower_shows_summaries_with_the_leaders_samples(follower: Host) -> No
 
 def test_status_names_each_cause_and_the_next_command(follower: Host) -> None:
     wait_until(lambda: not list_reasons(follower), "a healthy cluster", 30)
-    assert "Nothing is wrong." in shell.run(follower, example("monitoring.md", "status"))
-    shell.run(follower, example("monitoring.md", "failing"))
+    assert "Nothing is wrong." in shell.run(follower, example("watch-a-cluster.md", "status"))
+    shell.run(follower, example("watch-a-cluster.md", "failing"))
     create_service(follower, "gpu", "--constraint", "node.labels.gpu==yes", "busybox", "true")
     create_service(follower, "typo", "--no-resolve-image", "127.0.0.1:1/typo")
 
     expected = {"migrate": "crash-loop", "gpu": "no-node", "typo": "image"}
     wait_until(lambda: list_reasons(follower) == expected, f"the reasons {expected}", 60)
 
-    output = shell.run(follower, example("monitoring.md", "status"), 1)
+    output = shell.run(follower, example("watch-a-cluster.md", "status"), 1)
     assert "service/migrate: 0 of 1 tasks run: crash loop: task: non-zero exit (3)" in output
     assert "| no database" in output
     assert "$ skep service ps --no-trunc gpu" in output

@@ -206,7 +206,7 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         first.docker(*CREATE_DAILY_JOB)
         first.docker("service", "update", "-d", "--label-add=team=shop", "web")
         assert _update_state(first) == "paused"
-        assert "level is 0.2.0" in shell.run(first, example("upgrade-notes.md", "set"))
+        assert "level is 0.2.0" in shell.run(first, example("upgrade.md", "set"))
         assert _update_state(first) == "updating"
         wait_until(lambda: {_node_level(host) for host in hosts} == {"0.4.0"}, "the nodes' levels")
         apply_policy(first, AccessPolicy())  # the rollout and the rotation end under a policy

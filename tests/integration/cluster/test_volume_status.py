@@ -83,7 +83,7 @@ def test_failing_backup_is_reported_until_one_succeeds(manager):
     with run_receiver(manager, home) as receiver:
         address = f"{receiver.address}/on-call\n{(home / 'ca.pem').read_text()}"
         (home / "webhook-address.txt").write_text(address)
-        shell.run(manager, example("notifications.md", "notify"))
+        shell.run(manager, example("watch-a-cluster.md", "notify"))
         set_hook("exit 3")
         shell.run(manager, "skep volume backup shop_rows", exit_code=1)
         wait_until(

@@ -172,7 +172,7 @@ def test_upgrade_from_the_last_release_builds_the_package_in_the_clone():
         spec = get_swarm_spec(fleet.servers[0])
         fleet.run("docker context create shop --docker host=ssh://admin@node1")
         fleet.run("docker context use shop")
-        command = example("upgrades.md", "old-cluster", {"--ssh-user": "--yes --ssh-user"})
+        command = example("upgrade.md", "old-cluster", {"--ssh-user": "--yes --ssh-user"})
 
         with undisturbed(fleet):
             output = fleet.run(command, timeout_s=1200)
@@ -182,5 +182,5 @@ def test_upgrade_from_the_last_release_builds_the_package_in_the_clone():
         check_upgraded(fleet, spec)
         (backup,) = fleet.home.glob(".docker/skep-backups/*.bak")
         fleet.run(f"skep cluster verify {backup} --key-file {backup.with_suffix('.key')}")
-        again = fleet.run(example("upgrades.md", "cluster"))
+        again = fleet.run(example("upgrade.md", "cluster"))
         assert (list_installed_nodes(again), again.splitlines()[-1]) == ([], DONE)

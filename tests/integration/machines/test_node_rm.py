@@ -72,7 +72,7 @@ def test_contexts_manager_leaves_with_its_data_and_its_image(fleet):
     rows = node3.docker("exec", node3.docker("ps", "-qf", "name=db"), "cat", "/rows/log")
     node3.run("sh", "-c", "echo secret >/etc/skep/backup.key")
 
-    output = fleet.run(example("machines.md", "rm", {"rm node3\n": "rm node3 --yes\n"}))
+    output = fleet.run(example("maintain-a-node.md", "rm", {"rm node3\n": "rm node3 --yes\n"}))
 
     assert "two managers are left" in output
     assert list_nodes(fleet) == ["node1", "node2"]

@@ -152,7 +152,7 @@ def test_dockers_socket_and_configuration_are_taken_over(machine: SystemdMachine
     (machine.root / "etc/docker").mkdir()
     (machine.root / "etc/docker/daemon.json").write_text('{"labels": ["from=docker"]}')
 
-    machine.run("sh", "-ec", example("install.md", "replace-docker"))
+    machine.run("sh", "-ec", example("take-over-docker.md", "replace-docker"))
 
     assert _docker(machine, "info", "-f", "{{.Labels}}") == "[from=docker]"
     assert machine.run("realpath", "/var/run/docker.sock") == "/run/skep.sock\n"

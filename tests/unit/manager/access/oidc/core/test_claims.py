@@ -56,7 +56,7 @@ def derive(provider: Provider, claims: dict) -> ProviderUser:
             ["entra:shop"],
         ),
         (example("providers.md", "keycloak"), KEYCLOAK, "corp:alice", ["corp:/teams/shop"]),
-        (example("providers.md", "github"), GITHUB | build_github_claims(), "github:shop", []),
+        (example("single-sign-on.md", "github"), GITHUB | build_github_claims(), "github:shop", []),
         (example("providers.md", "gitlab"), GITLAB | build_gitlab_claims(), "gitlab:shop", []),
     ],
     ids=["okta", "entra", "entra-overage", "keycloak", "github", "gitlab"],
