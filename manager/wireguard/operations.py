@@ -16,7 +16,7 @@ from manager.state.objects.node import Node
 from manager.state.refs import get_cluster
 from manager.tunnel.broadcast import select_nodes
 from manager.wireguard.core.members import change_member
-from manager.wireguard.core.progress import list_indirect
+from manager.wireguard.core.progress import list_relayed
 from manager.wireguard.core.reports import Observed, list_members
 from manager.wireguard.core.settings import check_disable, check_wireguard_labels
 from manager.wireguard.core.status import build_status
@@ -35,9 +35,7 @@ class WireGuardEnv(ClusterEnv):
 async def inspect(env: WireGuardEnv) -> WireGuardStatus:
     """Return the state of WireGuard. Errors: NotLeader."""
     view = await env.store.read_current()
-    if (observed := env.observe_wireguard()) is None:
-        raise NotLeader
-    return build_status(view, observed)
+    return build_status(view, _get_reports(env))
 
 
 async def enable(env: WireGuardEnv, port: int | None) -> None:
@@ -61,9 +59,7 @@ async def check_direct_paths(env: WireGuardEnv, blocked: Sequence[Node]) -> None
     Errors:  Conflict, NotLeader.
     """
     view = await env.store.read_current()
-    if (observed := env.observe_wireguard()) is None:
-        raise NotLeader
-    relayed = [m.node for m in list_indirect(list_members(view.nodes.scan()), observed)]
+    relayed = [m.node for m in list_relayed(list_members(view.nodes.scan()), _get_reports(env))]
     check_disable(get_cluster(view.clusters), relayed, blocked)
 
 
@@ -88,6 +84,12 @@ async def rotate(env: WireGuardEnv, names: Collection[str]) -> None:
         for node in nodes
         if node.wireguard is not None and node.wireguard.public_key
     )
+
+
+def _get_reports(env: WireGuardEnv) -> Observed:
+    if (observed := env.observe_wireguard()) is None:
+        raise NotLeader
+    return observed
 
 
 def _set_labels(tx: Transaction, cluster: Cluster, labels: Mapping[str, str]) -> None:

@@ -50,7 +50,7 @@ def iter_unreachable_pairs(
                 yield members[node_id], members[peer_id]
 
 
-def list_indirect(members: Members, observed: Observed) -> list[Member]:
+def list_relayed(members: Members, observed: Observed) -> list[Member]:
     """Return the members that may carry traffic, and reach another one only through a relay."""
     up = {id_: member for id_, member in members.items() if not member.is_down}
     reports = ((member, observed.get_report(id_)) for id_, member in up.items())

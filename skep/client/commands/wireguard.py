@@ -135,16 +135,18 @@ def _disable(args: argparse.Namespace) -> ExitCode:
     should_verify = status.IsEnabled and status.Phase.carries_traffic and not args.force
     query = {"force": 1 if args.force else None}
     status = api.post(f"{_PATH}/disable", WireGuardStatus, query=query)
-    exit_code = _wait(args, api, status, "the switch continues")
-    if exit_code is ExitCode.OK and should_verify and not args.detach:
-        return _verify_direct_paths(args, api)
-    return exit_code
+    if args.detach or not should_verify:
+        return _wait(args, api, status, "the switch continues")
+    probing = "traffic now takes the direct paths: probing them"
+    exit_code = _wait(args, api, status, "the switch continues, without probes", probing)
+    return _verify_direct_paths(args, api) if exit_code is ExitCode.OK else exit_code
 
 
 def _verify_direct_paths(args: argparse.Namespace, api: ApiClient) -> ExitCode:
     """Switch WireGuard on again if a tunnel fails: no node sees a provider's firewall before."""
     findings = filter(is_tunnel_finding, fetch_node_problems(api, should_probe_paths=True))
     if not (faults := [f.Message for f in findings if f.Level is FindingLevel.ERROR]):
+        print_lines(["WireGuard is off"])
         return ExitCode.OK
     print_warnings([*faults, "nodes are cut off without WireGuard, so it is switched on again"])
     status = api.post(f"{_PATH}/enable", WireGuardStatus)
@@ -213,7 +215,8 @@ ENABLE = Command(
 )
 DISABLE = Command(
     description="Stop encrypting the traffic between nodes, or cancel a switch that waits. "
-    "WireGuard stays on if the nodes do not reach each other without it.",
+    "If the nodes do not reach each other without WireGuard, the command refuses, or switches it "
+    "on again.",
     examples=("skep wireguard disable", "skep wireguard disable --yes"),
     add_arguments=_add_disable_arguments,
     run=_disable,

@@ -215,6 +215,7 @@ def test_disable_is_undone_if_a_router_keeps_the_nodes_apart():
         output = shell.run(manager, "skep wireguard disable --yes", exit_code=1)
 
         assert "nodes are cut off without WireGuard, so it is switched on again" in output
+        assert "WireGuard is off" not in output
         assert is_encrypted(manager)
         wait_for_all_answers(task_netns(hosts, tasks[0]), tasks)
         assert "WireGuard is off" in manager.skep("wireguard", "disable", "--yes", "--force")
