@@ -14,7 +14,7 @@ _OMISSION = "..."
 _VARYING = {
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC|\[\d+:\d\d\]|(\d+m )?\d+[sm] old|[\d.]+ m?s\b": "TIME",
     r"\b[a-z0-9]{25}\b|(?<=snapshot )\w{8}|(?<=replaced-)\w{8}|\b\w{12}(?= +TIME)": "ID",
-    r"\bnode\d\b": "NODE",
+    r"\b(node|host)\d\b": "NODE",
     r"\b(Leader|Reachable) +\S+": "MANAGER VERSION",
     r"linux/\w+": "PLATFORM",
     r"\d+ of \d+ requests|order \d+ failed": "REQUESTS",

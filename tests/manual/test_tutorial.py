@@ -19,6 +19,9 @@ pytestmark = [needs_hosts, pytest.mark.skipif(not shutil.which("restic"), reason
 
 _PAGES = [*(page.name for page in ROOT.glob("docs/tutorial/*.md")), "staging.md"]
 _SEPARATOR = "== next step =="
+_WAIT_FOR_COUNTS = """
+until skep rollout status shop_web | grep '0 of 2 requests.*0 of 6' >/dev/null; do sleep 0.2; done
+"""
 _LIST_TASKS = "skep stack ps shop -q --filter desired-state=running | sort"
 _START_ORDERS = f"""
 tasks=$({_LIST_TASKS})
@@ -77,6 +80,8 @@ def list_steps(home: Path) -> list[Step]:
         Step(example("first-deploy.md", "status")),
         Step(example("first-canary.md", "release")),
         Step(example("first-canary.md", "compare")),
+        Step(_WAIT_FOR_COUNTS, ""),
+        Step(example("first-canary.md", "status")),
         Step(example("first-canary.md", "promote")),
         Step(example("first-canary.md", "bad"), exit_code=1),
         Step(example("first-canary.md", "repair")),

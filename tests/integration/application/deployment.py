@@ -1,4 +1,4 @@
-"""The shop of migrations.md on three machines, and the checks that its data is whole."""
+"""The shop of from-compose.md on three machines, and the checks that its data is whole."""
 
 import os
 import subprocess
@@ -129,7 +129,7 @@ def prepare_deployment(machine_class=Machine, sites=()):
         laptop = Path(folder)
         push_databases(registry.local)
         (laptop / "compose.yaml").write_text(
-            example("migrations.md", "compose.yaml", registry.names)
+            example("from-compose.md", "compose.yaml", registry.names)
         )
-        (laptop / "users.sql").write_text(example("migrations.md", "users.sql"))
+        (laptop / "users.sql").write_text(example("change-a-password.md", "users.sql"))
         yield Deployment(laptop, machines, registry)

@@ -43,7 +43,7 @@ def shop():
         override = OVERRIDE.replace("HOME", shop.manager.hostname)
         (shop.laptop / "compose.override.yaml").write_text(override)
         shop.push("1")
-        shop.run(example("migrations.md", "first"))
+        shop.run(example("from-compose.md", "first"))
         for number in range(3):
             customer = Customer([shop.manager.address], first_number=(number + 1) * 10**6)
             stack.enter_context(customer.shop(shop.netns))
@@ -116,7 +116,7 @@ def test_wrong_password_is_named_and_sent_once(shop):
         address = f"{receiver.address}/on-call\n{(shop.laptop / 'ca.pem').read_text()}"
         (shop.laptop / "webhook-address.txt").write_text(address)
         with web_fault(shop, wrong, f"{rotate} database-url.txt"):
-            shop.run(example("notifications.md", "notify"))
+            shop.run(example("watch-a-cluster.md", "notify"))
             problem = explain(shop, "shop_web", "error-rate", "password authentication failed")
             wait_until(lambda: receiver.list_events("/on-call", "shop_web"), "the notification")
         wait_until(lambda: receiver.list_events("/on-call", "shop_web")[1:], "its end", TIMEOUT_S)

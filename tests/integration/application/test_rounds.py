@@ -129,7 +129,7 @@ def test_no_acknowledged_order_is_lost_and_orders_fail_only_without_the_database
     chance.shuffle(kinds)
     with prepare_deployment() as shop:
         shop.push("1")
-        shop.run(example("migrations.md", "first"))
+        shop.run(example("from-compose.md", "first"))
         rounds = Rounds(shop, chance)
         with shop.customer.shop(shop.netns) as customer:
             rounds.check()
