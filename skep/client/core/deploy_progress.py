@@ -98,11 +98,17 @@ class DeployTracker:
         """Return a service's line for a log; "" while it is starting at a normal pace."""
         if row.state in (*DONE_STATES, *FAILURE_STATES, _BACKING_UP):
             return f"{row.name}: {row.state}"
-        if step := _ROLLOUT_STEP.match(row.detail):
-            return (
-                f"{row.name}: {'paused' if row.state == 'paused' else 'rolling out'} at {step[0]}"
-            )
         quiet_s = elapsed_s - max(row.since_s, self._explained_s.get(row.name, 0.0))
+        if step := _ROLLOUT_STEP.match(row.detail):
+            if row.state == "paused":
+                return f"{row.name}: paused at {step[0]}"
+            line = f"{row.name}: rolling out at {step[0]}"
+            if line not in self._logged or quiet_s < _SLOW_S:
+                return line
+            return (
+                f"{row.name}: {step[0]} waits for its tasks, its time, or enough requests: "
+                f"see `skep rollout status {row.name}`"
+            )
         if quiet_s < _SLOW_S or row.detail.startswith("waits for the phase"):
             return ""
         return f"{row.name}: {row.detail or row.state}"

@@ -75,7 +75,8 @@ def find_lost_nodes(
     if not request.Force or len(nodes) > 1:
         raise Conflict(
             f"{nodes[0].display_name} is up, and its data is newer than its backups: use `skep "
-            "volume move`, or add --force to give up that data"
+            "volume move`, or add --force to give up that data. If the node has only just failed, "
+            "try again in some seconds"
         )
     return LostNodes(names={nodes[0].id: nodes[0].display_name})
 

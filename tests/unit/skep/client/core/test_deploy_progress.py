@@ -54,6 +54,16 @@ def test_rollout_gets_a_line_for_each_step_and_pause() -> None:
     ]
 
 
+def test_slow_step_of_a_rollout_is_explained_once() -> None:
+    baking = "deploying", "rolling_out", "step 2/2 (100 %), 100 % of traffic: baking"
+
+    assert log((0, *baking), (44, *baking), (45, *baking), (120, *baking)) == [
+        "[0:00] web: rolling out at step 2/2 (100 %)",
+        "[0:45] web: step 2/2 (100 %) waits for its tasks, its time, or enough requests: "
+        "see `skep rollout status web`",
+    ]
+
+
 def test_only_a_rollback_that_succeeds_reports_services_as_rolled_back() -> None:
     steps = (0, "deploying", "failed", "exit (1)"), (1, "rolling_back", "starting", "")
     lines = ["[0:00] web: failed", "[0:01] rolling back"]
