@@ -8,12 +8,14 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from functools import cache
-
-import re2
+from typing import TYPE_CHECKING
 
 from engine.builder.dockerfile.budget import ExpansionBudget
 from engine.builder.dockerfile.words import BACKSLASH
 from skep.api.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    import re2
 
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
 _PATTERN_OVERHEAD_CHARS = 8  # the fixed cost of a compiled pattern, in characters
@@ -249,6 +251,8 @@ def _tokenize(pattern: str) -> list[str]:
 
 
 def _compile(tokens: list[str], *, greedy: bool) -> re2._Regexp:
+    import re2  # noqa: PLC0415 - its C++ library uses 3 MB of memory
+
     wildcards = {"*": ".*" if greedy else ".*?", "?": "."}
     text = "".join(wildcards.get(token) or re2.escape(token[-1]) for token in tokens)
     options = re2.Options()

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from importlib.util import find_spec
 from typing import Any
 
 from skep.api.errors import InvalidArgument
 
-try:
-    import re2
-except ImportError:  # only a client lacks it, and a client matches only its own user's patterns
-    re2 = None
+# Only a client lacks it, and a client matches only its own user's patterns.
+HAS_RE2 = find_spec("re2") is not None
 
 
 class BadPattern(InvalidArgument):
@@ -31,7 +30,7 @@ class Regex:
 
     def __init__(self, text: str) -> None:
         """Compile an expression. Errors: InvalidArgument if it is too large."""
-        self._compiled = re.compile(text, re.DOTALL) if re2 is None else _compile_with_re2(text)
+        self._compiled = _compile_with_re2(text) if HAS_RE2 else re.compile(text, re.DOTALL)
 
     def matches(self, text: str) -> bool:
         """Return whether the whole text matches."""
@@ -42,6 +41,8 @@ class Regex:
 
 
 def _compile_with_re2(text: str) -> Any:
+    import re2  # noqa: PLC0415 - its C++ library uses 3 MB of memory
+
     options = re2.Options()
     options.log_errors = False
     options.dot_nl = True

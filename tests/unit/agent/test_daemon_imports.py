@@ -15,10 +15,12 @@ from tests.support.source_packages import PACKAGES
 DEFERRED_LIBRARIES = {
     "acme",
     "aiohttp",
+    "cbor2",
     "grpc",
     "joserfc",
     "nacl",
     "promql_parser",
+    "re2",
     "requests",
     "sigstore",
 }

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Annotated, Any, NoReturn
 
-import cbor2
 import msgspec
 from msgspec import Meta, Struct, field
 
@@ -75,6 +74,8 @@ class _RefusedTags(dict[int, Callable[..., NoReturn]]):
     """Rejects all CBOR tags except timestamps; the default decoders would even compile regexes."""
 
     def __missing__(self, tag: int) -> Callable[..., NoReturn]:
+        import cbor2  # noqa: PLC0415 - only COSE envelopes need it
+
         if tag == _CBOR_TIME_TAG:
             raise KeyError(tag)
         raise cbor2.CBORDecodeError(f"unexpected tag {tag}")
@@ -94,6 +95,8 @@ def parse_jws(content: bytes) -> NotationEnvelope:
 
 def parse_cose(content: bytes) -> NotationEnvelope:
     """Parse a tagged COSE_Sign1 message. Errors: SignatureRejected."""
+    import cbor2  # noqa: PLC0415 - only COSE envelopes need it
+
     if not content.startswith(_COSE_SIGN1_TAG):
         raise SignatureRejected("malformed envelope: it is not a COSE_Sign1 message")
     try:
@@ -116,6 +119,8 @@ def parse_cose(content: bytes) -> NotationEnvelope:
 
 
 def _decode_cbor(content: bytes, kind: Any) -> Any:
+    import cbor2  # noqa: PLC0415 - only COSE envelopes need it
+
     value = cbor2.loads(
         content,
         semantic_decoders=_RefusedTags(),

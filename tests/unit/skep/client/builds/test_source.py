@@ -76,7 +76,7 @@ def test_digest_covers_the_options(root):
 @pytest.mark.parametrize("has_re2", [True, False])
 def test_ignore_file_applies_with_its_exceptions(root, monkeypatch, has_re2):
     if not has_re2:
-        monkeypatch.setattr(wildcards, "re2", None)
+        monkeypatch.setattr(wildcards, "HAS_RE2", False)
     ignore = "\ufeff**/*.log\r\n# comment\r\nvendor\r\n!vendor/a/keep\r\n[.D]*\r\nnot?s\r\n"
     files = dict.fromkeys(("src/a.log", "vendor/a/keep", "vendor/a/other", "vendor/b/other"), "")
     write(root, {**files, "Dockerfile": "COPY . .", ".dockerignore": ignore})
