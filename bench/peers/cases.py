@@ -21,7 +21,6 @@ from tests.integration.cluster.lan import kill_all
 from tests.support.waiting import wait_until
 
 _FEW, _MANY = HOSTS, 100
-_ROUNDS = 3
 # All products finish some work in the background after a change.
 _SETTLE_S = 3.0
 # Listing many tasks is expensive for a manager, so poll less often then.
@@ -181,6 +180,6 @@ _SERVICE_METRICS = (
     Metric("memory for each task", "MB"),
 )
 CASES = [
-    Case("service", _SERVICE_METRICS, run_service, _ROUNDS),
-    Case("leader", (Metric("leader killed, next write", "s"),), kill_leader, _ROUNDS),
+    Case("service", _SERVICE_METRICS, run_service, rounds=2),
+    Case("leader", (Metric("leader killed, next write", "s"),), kill_leader, rounds=3),
 ]
