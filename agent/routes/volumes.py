@@ -35,7 +35,8 @@ async def post_node_volumes_prune(request: Request, env: Volumes, query: Query) 
     """Delete a copy that a move or a restore has kept, and return its name."""
     if not (name := query.text("name")):
         raise InvalidArgument("the parameter name is missing")
-    annotate(request.scope, name=name)
+    volume = env.store.find(name)
+    annotate(request.scope, name=name, stack=volume.stack if volume else "")
     await remove(env, name, check=_require_kept_copy)
     return JsonResponse([name])
 

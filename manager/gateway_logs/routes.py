@@ -17,7 +17,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.gateway_logs import FILTER_PARAMETERS, parse_log_filter
 from skep.api.http.openapi import describe
-from skep.api.http.principals import get_rights
+from skep.api.http.principals import annotate_objects, get_rights
 from skep.api.types.traffic import GatewayLogEntry
 
 router = APIRouter()
@@ -49,13 +49,13 @@ async def get_gateway_logs(
     if len(query.texts("stack")) > 1:
         raise InvalidArgument("name only one stack, or each of the services")
     sees_all = rights is UNRESTRICTED or rights.allows("logs", "service", "")
+    services = select_services(view, query.texts("service"), query.text("stack"), sees_all=sees_all)
+    annotate_objects(request.scope, services.list_audited(view))
     log_query = LogQuery(
         store=cluster.store,
         open_stream=request.app.state.open_stream,
         clock=manager.clock,
-        services=select_services(
-            view, query.texts("service"), query.text("stack"), sees_all=sees_all
-        ),
+        services=services,
         node_names=query.texts("node"),
         filters=[(name, value) for name in FILTER_PARAMETERS for value in query.texts(name)],
         since_ns=max(parse_since_ns(query.text("since")), 0),

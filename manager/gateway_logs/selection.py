@@ -6,8 +6,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.state.core.query import View
+from manager.state.objects.owners import get_owner
 from manager.state.queries.stacks import NoSuchStack, list_services
 from manager.state.refs import resolve_service
+from skep.api.access.request import AuditedObject
 from skep.api.errors import NotFound
 from skep.api.types.traffic import GatewayLogEntry
 from skep.process.printable import sanitize_line
@@ -31,6 +33,16 @@ class ServiceSelection(Struct, frozen=True, kw_only=True):
         if self.stack:
             return [service.id for service in list_services(view, self.stack)]
         return None if self.sees_all else [service.id for service in view.services]
+
+    def list_audited(self, view: View) -> list[AuditedObject]:
+        """Return one object for each stack that is read; none for a read of the whole cluster."""
+        by_stack: dict[str, list[str]] = {}
+        for service in map(view.services.require, self.list_ids(view) or ()):
+            by_stack.setdefault(get_owner(service), []).append(service.spec.Name)
+        return [
+            AuditedObject(",".join(sorted(names)) if self.service_ids else stack, stack)
+            for stack, names in by_stack.items()
+        ]
 
     def add_names(self, view: View, entry: GatewayLogEntry) -> GatewayLogEntry | None:
         """Return a node's entry with its names; None if the caller may not see it."""

@@ -8,12 +8,15 @@ from manager.logs.core.kept import list_log_nodes, narrow_selector, select_permi
 from manager.logs.kept import delete_kept_logs, list_kept_logs
 from manager.routing.dependencies import Cluster, Query
 from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
 from manager.tunnel.broadcast import select_nodes
 from skep.api.access.operation import Action
+from skep.api.access.request import AuditedObject
+from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
-from skep.api.http.principals import annotate
+from skep.api.http.principals import annotate, annotate_objects
 from skep.api.types.kept_logs import MAX_LISTED, KeptLogSelector, KeptLogSummary
 
 router = APIRouter()
@@ -59,5 +62,25 @@ def _select(
     services, node_names = query.texts("service"), query.texts("node")
     annotate(request.scope, name=",".join(services) or task or stack, stack=stack)
     permitted = select_permitted(env.rights, verb, "service")
+    if stack and env.rights is not UNRESTRICTED:
+        env.rights.require(verb, "service", stack)
+    elif not stack:
+        annotate_objects(request.scope, _list_audited(env, permitted, services, task))
     nodes = select_nodes(view, node_names, "logs") if node_names else list_log_nodes(view)
     return nodes, narrow_selector(view, permitted, stack, services, task)
+
+
+def _list_audited(
+    env: Cluster, permitted: KeptLogSelector, services: list[str], task: str
+) -> list[AuditedObject]:
+    """Return one object for each stack whose logs the request can reach."""
+    if not services:
+        return [AuditedObject(task, stack) for stack in sorted(permitted.scopes)]
+    rows, by_stack = env.store.view().services, dict[str, list[str]]()
+    for ref in services:
+        stack = get_owner(rows.get(ref) or rows.find(name=ref))
+        if not stack and env.rights is not UNRESTRICTED:  # the service may have been removed
+            stack = env.rights.scopes.find_reserving_stack(ref)
+        is_reached = permitted.is_unrestricted or stack in permitted.scopes
+        by_stack.setdefault(stack if is_reached else "", []).append(ref)
+    return [AuditedObject(",".join(refs), stack) for stack, refs in by_stack.items()]

@@ -22,11 +22,12 @@ from manager.state.objects.node import Node
 from manager.tunnel.broadcast import call_node, call_nodes, select_nodes
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.access.principal import encode_principal
+from skep.api.access.request import AuditedObject
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import SkepError
 from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
-from skep.api.http.principals import annotate, get_principal
+from skep.api.http.principals import annotate, annotate_objects, get_principal
 from skep.api.types.image_cleanup import NodeFailure
 from skep.api.types.volume_listing import (
     CopyOutcome,
@@ -96,7 +97,22 @@ async def post_cluster_volumes_prune(
         force=prune.Force,
         copies=sum(copy.Outcome is CopyOutcome.REMOVED for copy in copies),
     )
+    annotate_objects(request.scope, _list_removed(answers, copies))
     return JsonResponse(copies)
+
+
+def _list_removed(answers: Answers, copies: Sequence[PrunedCopy]) -> list[AuditedObject]:
+    owners = {
+        (node_id, measured.Volume.Name): measured.Volume.Owner
+        for node_id, volumes in answers.items()
+        for measured in volumes
+    }
+    return [
+        AuditedObject(
+            copy.Name, owners.get((copy.NodeID, copy.Name), ""), {"copies": 1, "node": copy.Node}
+        )
+        for copy in (pruned.Copy for pruned in copies if pruned.Outcome is CopyOutcome.REMOVED)
+    ]
 
 
 def _select_deletable(cluster: ClusterEnv, view: View) -> View:

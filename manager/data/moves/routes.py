@@ -7,6 +7,7 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 
 from manager.data.moves.start import move_volumes
+from manager.data.operations.audit import annotate_operations, annotate_request
 from manager.routing.dependencies import Cluster, body
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
@@ -21,8 +22,8 @@ async def post_moves(
     request: Request, env: Cluster, move: Annotated[MoveRequest, body(MoveRequest)]
 ) -> JsonResponse:
     """Start moving volumes, with the services that mount them. Returns one operation per group."""
-    annotate(request.scope, name=", ".join(move.Volumes)[:255], dry_run=move.DryRun)
+    annotate(request.scope, dry_run=move.DryRun)
+    annotate_request(request.scope, env, move.Volumes)
     operations = await move_volumes(env, move)
-    volumes = [volume for operation in operations for volume in operation.Volumes]
-    annotate(request.scope, name=", ".join(volumes)[:255])
+    annotate_operations(request.scope, env, operations)
     return JsonResponse(operations)

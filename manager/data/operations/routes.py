@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Depends
+from fastapi import APIRouter, Depends, Request
 
+from manager.data.operations.audit import annotate_operations
 from manager.data.operations.queries import (
     DataEnv,
     cancel_operation,
@@ -37,6 +38,8 @@ async def get_operation(ref: str, env: Data) -> JsonResponse:
 @router.post(
     "/cluster/volume-operations/{ref}/cancel", openapi_extra=describe(VolumeOperationStatus)
 )
-async def post_cancel(ref: str, env: Data) -> JsonResponse:
+async def post_cancel(request: Request, ref: str, env: Data) -> JsonResponse:
     """Cancel an operation. Tasks that it has stopped start again."""
-    return JsonResponse(await cancel_operation(env, ref))
+    operation = await cancel_operation(env, ref)
+    annotate_operations(request.scope, env, [operation])
+    return JsonResponse(operation)

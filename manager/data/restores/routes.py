@@ -7,6 +7,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
+from manager.data.operations.audit import annotate_request
 from manager.data.restores.core.plan import check_volume_name
 from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
 from manager.data.restores.recover import recover_nodes
@@ -52,8 +53,8 @@ async def post_restore(
     request: Request, env: Cluster, restore: Annotated[RestoreRequest, body(RestoreRequest)]
 ) -> JsonResponse:
     """Start restoring a volume from a snapshot or from a kept copy."""
-    name = restore.As or restore.Volume
-    annotate(request.scope, name=name[:255], replace=restore.Replace, dry_run=restore.DryRun)
+    annotate_request(request.scope, env, [restore.As or restore.Volume])
+    annotate(request.scope, replace=restore.Replace, dry_run=restore.DryRun)
     plan = await restore_volume(env, request.app.state.open_stream, restore)
     annotate(request.scope, stack=plan.Stack, restored=[*_describe_volumes([plan])])
     return JsonResponse(plan)
@@ -68,8 +69,11 @@ async def post_recovery(
     state = request.app.state
     plan = await recover_nodes(env, state.open_stream, state.is_node_running, recovery)
     count = len(plan.Problems) + sum(bool(group.Problems) for group in plan.Groups)
+    stacks = {group.Stack for group in plan.Groups}
     annotate(
         request.scope,
+        # The record names every volume, also those that are given up, whose stacks are unknown.
+        stack=stacks.pop() if len(stacks) == 1 and not recovery.Without else "",
         error=f"some data cannot be restored ({count} problems)" if count else "",
         nodes=plan.Nodes,
         restored=[*_describe_volumes(plan.Groups)],

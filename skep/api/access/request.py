@@ -106,10 +106,19 @@ class ObjectChange(Struct, frozen=True, kw_only=True):
     revision: int = 0
 
 
+class AuditedObject(Struct, frozen=True):
+    """One of the objects of a request that can concern several stacks."""
+
+    name: str
+    stack: str
+    details: dict[str, Detail] = field(default_factory=dict)
+
+
 class AuditAnnotations(Struct):
     """Extra data for a request's audit record. Routes must not add secrets to it.
 
     name, stack:   the object's name and owner, if the path does not contain them.
+    objects:       if set, each gets its own record, so that a stack's admin sees only that stack's.
     user:          the user who is trying to log in.
     error:         a failure that the route reports inside a successful response.
     old_state:     a snapshot of the object before a daemon changed it. Managers do not need it,
@@ -123,6 +132,7 @@ class AuditAnnotations(Struct):
     user: str = ""
     error: str = ""
     details: dict[str, Detail] = field(default_factory=dict)
+    objects: list[AuditedObject] = field(default_factory=list)
     target_object: OwnedObject | None = None
     exchange: Exchange = field(default_factory=Exchange)
     changes: list[ObjectChange] = field(default_factory=list)

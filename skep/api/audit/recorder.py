@@ -45,6 +45,7 @@ from skep.api.audit.core.record import (
     is_end_recorded,
     is_recorded,
     is_refusal,
+    split_by_object,
 )
 from skep.api.audit.files import list_series
 from skep.api.audit.search import parse_query, search_files
@@ -187,9 +188,9 @@ class AuditRecorder:
     async def _write(
         self, request: AccessRequest, audit: AuditAnnotations, outcome: Outcome
     ) -> None:
-        record = build_record(request, audit, outcome, self._node, time.time_ns())
         writer = self._refusals if is_refusal(request.operation, outcome.result) else self._requests
-        writer.add(record)
+        for part in split_by_object(audit):
+            writer.add(build_record(request, part, outcome, self._node, time.time_ns()))
         await writer.flush()
 
     def _create_annotations(self, request: AccessRequest) -> AuditAnnotations:

@@ -21,7 +21,13 @@ from skep.api.access.principal import (
     decode_principal,
     encode_principal,
 )
-from skep.api.access.request import AccessRequest, AuditAnnotations, Detail, NotChecked
+from skep.api.access.request import (
+    AccessRequest,
+    AuditAnnotations,
+    AuditedObject,
+    Detail,
+    NotChecked,
+)
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.http.hijack import get_connection
@@ -107,6 +113,12 @@ def annotate(
     """Add details to a request's audit record, if it has one: see `AuditAnnotations`."""
     if (request := get_access_request(scope)) is not None:
         request.annotate(name=name, stack=stack, user=user, error=error, **details)
+
+
+def annotate_objects(scope: Scope, objects: Iterable[AuditedObject]) -> None:
+    """Give each of a request's objects its own audit record, if the request is recorded."""
+    if (audit := get_annotations(scope)) is not None:
+        audit.objects = [*objects]
 
 
 def build_principal_headers(principal: Principal) -> list[Header]:

@@ -11,6 +11,7 @@ from urllib.parse import parse_qs
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.access.credentials import hide_tokens
 from skep.api.access.operation import AccessLevel, Operation, Server, Transfer
@@ -119,6 +120,14 @@ def format_time(time_ns: int) -> str:
     """Format a record's time."""
     seconds, fraction = divmod(max(time_ns, 1), SECOND_NS)
     return f"{to_api_time(seconds * SECOND_NS + 1)[:19]}.{fraction:09}Z"
+
+
+def split_by_object(audit: AuditAnnotations) -> list[AuditAnnotations]:
+    """Return the annotations of each record of a request."""
+    return [
+        replace(audit, name=item.name, stack=item.stack, details=audit.details | item.details)
+        for item in audit.objects
+    ] or [audit]
 
 
 def build_record(
