@@ -10,7 +10,8 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
-from skep.api.errors import InvalidArgument, Unsupported
+from skep.api.errors import InvalidArgument, PermissionDenied, Unsupported
+from skep.api.types.access import AccessDecision
 from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
 from skep.api.types.nodes import DrainRequest, DrainState, DrainStatus, Node, NodeAvailability
 from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
@@ -114,8 +115,23 @@ def _start_data_moves(
     """Start the moves. They precede the drain, whose deadline would stop a service in mid-copy."""
     if args.detach:
         raise InvalidArgument("--move-data cannot be detached: the drain follows the moves")
+    check_may_drain(api)
     node_ids = [node.ID for node in nodes.values()]
     return start_moves(args, api, MoveRequest(FromNodes=node_ids, DryRun=args.dry_run))
+
+
+def check_may_drain(api: ApiClient) -> None:
+    """Refuse a user who could move volumes, but not drain their node. Errors: PermissionDenied."""
+    try:
+        decision = api.get(
+            "/access/can-i", AccessDecision, query={"verb": "update", "kind": "node"}
+        )
+    except ErrorResponse as error:
+        if error.http_status != 404:  # a release without this route has no access policy
+            raise
+        return
+    if not decision.IsAllowed:
+        raise PermissionDenied(decision.Reason)
 
 
 def _omit_moved_services(plan: DrainPlan, moves: list[VolumeOperationStatus]) -> DrainPlan:

@@ -13,7 +13,7 @@ from skep.api.errors import Conflict, SkepError
 from skep.api.types.nodes import DrainRequest, DrainStatus, Node, NodeRole, NodeState
 from skep.api.types.volume_operations import MoveRequest
 from skep.client.command import Command
-from skep.client.commands.node import start_drain, wait_for_drains
+from skep.client.commands.node import check_may_drain, start_drain, wait_for_drains
 from skep.client.commands.volume_move import start_moves
 from skep.client.commands.volume_operations import follow_operations
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
@@ -151,6 +151,7 @@ def _empty_nodes(
     nodes = [target.node for target in targets if target.node and target.can_drain]
     if not nodes:
         return targets
+    check_may_drain(api)
     if not cluster.move_error:  # otherwise the user has forced the removal without the moves
         moves = start_moves(args, api, MoveRequest(FromNodes=[node.ID for node in nodes]))
         _check(follow_operations(args, api, moves))

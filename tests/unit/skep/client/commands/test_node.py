@@ -51,3 +51,13 @@ def test_service_that_waits_for_its_home_is_no_success(daemon, capsys) -> None:
     assert main(["node", "drain", "a"]) == 3
     advice = "down until `skep node activate a`, or `skep node drain --move-data a`: db"
     assert advice in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("flags", [[], ["--dry-run"]])
+def test_user_who_may_not_drain_is_refused_before_any_data_moves(daemon, capsys, flags) -> None:
+    daemon.responses["/access/can-i"] = {"IsAllowed": False, "Reason": "bob lacks the role admin"}
+
+    assert main(["node", "drain", "--move-data", *flags, "a"]) == 1
+
+    assert "permission denied: bob lacks the role admin" in capsys.readouterr().err
+    assert daemon.requests == ["GET /nodes/a", "GET /access/can-i?verb=update&kind=node"]
