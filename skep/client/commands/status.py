@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from skep.api.compatibility import FINDING_DETAILS
 from skep.api.errors import SkepError
+from skep.api.swarm_errors import ManagerRequired
 from skep.api.types.overview import MANAGER_SILENT, MAX_NAMED_FINDINGS, Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.command import Command
@@ -74,30 +75,40 @@ def _show_status(args: argparse.Namespace) -> int:
 def _fetch_overview(api: ApiClient) -> Overview:
     """Return the managers' overview. If there is no leader, add the node's own problems."""
     overview_future = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
-    get_local_problems: Callable[[], list[Finding]] = partial(_fetch_local_problems, api)
+    get_local_problems: Callable[[], list[Finding] | None] = partial(_fetch_local_problems, api)
     if not wait([overview_future], _SLOW_RESPONSE_S).done:
         diagnosis = _start_in_thread(partial(_fetch_local_problems, api))
         get_local_problems = diagnosis.result
         both_futures: list[Future[Any]] = [overview_future, diagnosis]
         wait(both_futures, return_when=FIRST_COMPLETED)
         is_unresponsive = not overview_future.done() and any(
-            f.Reason == MANAGER_SILENT for f in get_local_problems()
+            f.Reason == MANAGER_SILENT for f in get_local_problems() or ()
         )
         if is_unresponsive and not wait([overview_future], _MANAGER_GRACE_PERIOD_S).done:
-            return add_node_problems(_EMPTY_OVERVIEW, get_local_problems())
+            return add_node_problems(_EMPTY_OVERVIEW, get_local_problems() or [])
     try:
         overview = overview_future.result()
     except ErrorResponse as error:
         if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
             raise
         local_problems = get_local_problems()
-        if not any(finding.Level is Level.ERROR for finding in local_problems):
-            raise
+        if not local_problems or not any(f.Level is Level.ERROR for f in local_problems):
+            if error.message != ManagerRequired().message:
+                raise
+            raise SkepError(f"{error.message}\n{_describe_worker(local_problems)}") from error
         print_error(f"skep status: {error.message}")
         return add_node_problems(_EMPTY_OVERVIEW, local_problems)
     if not overview.IsStale:
         return overview
-    return add_node_problems(overview, get_local_problems())
+    return add_node_problems(overview, get_local_problems() or [])
+
+
+def _describe_worker(warnings: list[Finding] | None) -> str:
+    if warnings is None:
+        return "This worker could not be checked: see `skep doctor`."
+    if not warnings:
+        return "This worker reports no problems of its own."
+    return "\n  ".join(["This worker reports only warnings:", *(f.Message for f in warnings)])
 
 
 def _shows_details(api: ApiClient, overview: Overview) -> bool:
@@ -124,11 +135,11 @@ def _add_output(api: ApiClient, overview: Overview) -> Overview:
     return replace(overview, Problems=problems)
 
 
-def _fetch_local_problems(api: ApiClient) -> list[Finding]:
+def _fetch_local_problems(api: ApiClient) -> list[Finding] | None:
     try:
         return fetch_node_problems(api, should_probe_paths=False)
     except SkepError:
-        return []  # the user may lack permission; the managers' response is enough
+        return None  # the user may lack permission; the managers' response is enough
 
 
 def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:

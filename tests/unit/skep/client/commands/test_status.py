@@ -6,6 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from skep.api.swarm_errors import ManagerRequired
 from skep.client.commands import status
 from skep.client.main import main
 from tests.fakes.scripted_daemon import ScriptedDaemon
@@ -32,6 +33,19 @@ def test_healthy_worker_does_not_vouch_for_the_cluster(capsys):
     assert run_scripted([ON_A_WORKER, HEALTHY], "status") == 1
 
     assert capsys.readouterr().out == ""
+
+
+@pytest.mark.parametrize(
+    ("health", "expected"),
+    [
+        (HEALTHY, "This worker reports no problems of its own."),
+        ((403, {"message": "denied"}), "This worker could not be checked: see `skep doctor`."),
+    ],
+)
+def test_worker_says_whether_it_was_checked(capsys, health, expected):
+    assert run_scripted([(503, {"message": ManagerRequired().message}), health], "status") == 1
+
+    assert capsys.readouterr().err.splitlines()[-1] == expected
 
 
 def test_manager_without_a_leader_adds_its_broken_paths(capsys):
