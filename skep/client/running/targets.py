@@ -57,6 +57,8 @@ def _find_container(api: ApiClient, target: str) -> Container:
         try:
             task = _choose_task(api, target)
         except ErrorResponse as service_error:
+            if "it is a service" in error.message:  # of another scope, so the advice cannot help
+                raise
             raise NotFound(f"{error.message}; {service_error.message}") from service_error
         return _inspect(api, task.ID)
     if container.name != target and len(target) < _SHORT_ID_LENGTH and "." not in target:
