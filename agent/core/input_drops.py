@@ -11,6 +11,7 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from agent.core.port_drops import PortFlow, excludes_flow, get_matched_field
+from skep.api.ip_protocols import name_protocol
 
 _Json = Mapping[str, Any]
 ListRules = Callable[[str], Sequence[Sequence[_Json]]]
@@ -98,7 +99,7 @@ def _is_other_traffic(match: _Json, flow: PortFlow) -> bool:
     if payload.get("protocol") in _PROTOCOLS - {flow.protocol} or payload.get("protocol") == "ip6":
         return True
     if payload.get("field") == "protocol":
-        return isinstance(right, str) and right != flow.protocol
+        return isinstance(right, str | int) and name_protocol(right) != flow.protocol
     if left == {"ct": {"key": "status"}}:
         return bool(right == "dnat")
     return get_matched_field(match) == "interface" and str(right).startswith("skep")

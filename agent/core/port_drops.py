@@ -15,6 +15,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple
 
+from skep.api.ip_protocols import name_protocol
+
 _Json = Mapping[str, Any]
 
 _HOOKS: Final = frozenset({"prerouting", "forward"})
@@ -119,7 +121,7 @@ def excludes_flow(match: _Json, flow: PortFlow, packet_port: int) -> bool:
             is_listed = any(low <= number <= high for low, high in _iter_ranges(match))
             return header not in (protocol, "th") or not is_listed
         case "protocol":
-            return protocol not in _list_values(match)
+            return protocol not in map(name_protocol, _list_values(match))
         case "state":
             return "new" not in _list_values(match)
         case "interface":

@@ -19,6 +19,7 @@ from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
 from engine.ports.overlay import NftTransaction
 from skep.api.errors import SkepError
+from skep.api.ip_protocols import name_protocol
 from skep.process.malloc import schedule_malloc_trim
 
 # Caching a sandbox's libnftables context saves a namespace switch per change, and costs 0.15 MB.
@@ -89,7 +90,7 @@ class SandboxNft:
                 if not item["map"]["name"].startswith("slots"):
                     continue
                 *key, _ = element[0]["concat"]
-                weights = weights_by_key.setdefault(_format_concat(key), {})
+                weights = weights_by_key.setdefault(_format_port_or_address(key), {})
                 target = element[1]
                 target_text = (
                     _format_concat(target["concat"]) if isinstance(target, dict) else str(target)
@@ -111,7 +112,7 @@ class SandboxNft:
             for key, value in item.get("map", {}).get("elem", [])
         }
         return map_elements | {
-            f"{item['set']['name']} {_format_element(element)}"
+            f"{item['set']['name']} {_format_set_element(item['set'], element)}"
             for item in items
             if "interval" not in item.get("set", {}).get("flags", [])
             for element in item.get("set", {}).get("elem", [])
@@ -168,6 +169,16 @@ def _format_concat(parts: Sequence[object]) -> str:
 
 def _format_element(element: object) -> str:
     return _format_concat(element["concat"]) if isinstance(element, dict) else str(element)
+
+
+def _format_port_or_address(parts: Sequence[object]) -> str:
+    return _format_concat([name_protocol(parts[0]), *parts[1:]])
+
+
+def _format_set_element(nft_set: Mapping[str, Any], element: Any) -> str:
+    if nft_set["type"] == ["inet_proto", "inet_service"]:
+        return _format_port_or_address(element["concat"])
+    return _format_element(element)
 
 
 def _list_table(path: Path, table: str, family: str = INET) -> list[dict[str, Any]]:

@@ -9,6 +9,7 @@ from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 
+from skep.api.ip_protocols import name_protocol
 from skep.client.machines.core.facts import Port
 
 PortRanges: TypeAlias = tuple[tuple[int, int], ...]
@@ -113,7 +114,7 @@ def _parse_iptables_rule(words: Sequence[str]) -> Rule:
         return Rule(action=actions.get(target, target), is_conditional=True)
     return Rule(
         action=actions.get(target, target),
-        protocols=(protocol,) if protocol else (),
+        protocols=(name_protocol(protocol),) if protocol else (),
         ports=parse_port_ranges(ports) if ports else None,
         is_conditional=bool(options.keys() - _NEUTRAL_OPTIONS),
     )
@@ -135,7 +136,7 @@ def parse_nft_rule(statements: Iterable[Mapping[str, Any]], sets: Mapping[str, A
                 protocols = protocols if field == "th dport" else (field[:3],)
                 ports = tuple(_convert_ranges(values))
             elif field in ("l4proto", "ip protocol"):
-                protocols = tuple(map(str, values))
+                protocols = tuple(map(name_protocol, values))
             else:
                 is_conditional |= not (field == "state" and "new" in values)
         else:
