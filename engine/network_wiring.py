@@ -37,7 +37,6 @@ from engine.overlay.state import OverlayState
 from engine.paths import prober
 from engine.plugins.catalog import PluginCatalog
 from engine.plugins.networks import driver as remote_driver
-from engine.ports.flows import TrackedFlows
 from engine.ports.gateway import NodeGateway
 from engine.ports.records import Records
 from engine.rootless import host_ports
@@ -79,6 +78,7 @@ def create_networks_env(
         reservations=reservations,
         events=events,
         name_servers=name_servers,
+        flows=KernelFlows(),
     )
     networks.drivers.create_plugin_driver = lambda: _create_remote_driver(
         resources, networks, plugins, records
@@ -122,7 +122,7 @@ def create_overlay_env(
         name_servers=networks.name_servers,
         namespaces=overlays,
         nft=nft,
-        flows=KernelFlows(),
+        flows=networks.flows,
         encryption=KernelEsp(f"{current.firewall_table}-esp", ruleset),
         state=OverlayState(),
         health=health,
@@ -130,7 +130,7 @@ def create_overlay_env(
     env.state.create_gateway = lambda: _create_gateway(env)
     resources.push_async_callback(detach_gateway, env)
     resources.push_async_callback(cancel, asyncio.create_task(_probe_paths(env), name="paths"))
-    add_builtin_drivers(networks, env.flows)
+    add_builtin_drivers(networks)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env
 
@@ -151,9 +151,9 @@ def _create_gateway(env: OverlayEnv) -> NodeGateway:
     return gateway.Gateway(env, haproxy, clock)
 
 
-def add_builtin_drivers(env: NetworksEnv, flows: TrackedFlows) -> None:
+def add_builtin_drivers(env: NetworksEnv) -> None:
     """Register the bridge, macvlan, ipvlan, host and null drivers."""
-    env.drivers.add("bridge", BridgeDriver(env, flows))
+    env.drivers.add("bridge", BridgeDriver(env))
     env.drivers.add("macvlan", SubinterfaceDriver(env, "macvlan"))
     env.drivers.add("ipvlan", SubinterfaceDriver(env, "ipvlan"))
     env.drivers.add("host", NoEndpointDriver(HostNetworkChangeRefused))

@@ -4,24 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import structlog
-
 from engine.networks.bridge import enable_ip_forwarding
 from engine.networks.default_gateway import choose_gateways
 from engine.networks.env import NetworksEnv
 from engine.networks.reconfigure import pair_with_networks
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
-from engine.networks.sandbox import HOST_NETNS
+from engine.networks.udp_flows import delete_host_flows, select_udp_ports
 from engine.overlay.env import OverlayEnv
-from engine.ports.flows import FlowKind
 from engine.ports.network import LinkSpec, RepairResult
 from skep.api.errors import SkepError
-
-log = structlog.get_logger(__name__)
-
-# Deleting one port's flows takes a conntrack dump. Above this many ports, use one dump for all.
-_MAX_FLOW_DUMPS = 16
-_ALL_PORTS = 0
 
 
 def list_own_links(env: NetworksEnv) -> set[str]:
@@ -146,21 +137,8 @@ def _iter_bridge_endpoints(
 
 
 async def delete_untranslated_flows(env: OverlayEnv) -> None:
-    """Delete the conntrack entries of UDP flows that bypassed DNAT. Errors: Internal.
-
-    The kernel translates a flow's addresses only on its first packet. A client that keeps sending
-    from the same source port would never reach the container unless its entry is deleted.
-    """
-    ports = {number for protocol, number in env.state.published_ports if protocol == "udp"} | {
-        mapping.host_port
-        for sandbox in env.store.all_sandboxes()
-        for mapping in sandbox.port_mappings
-        if mapping.protocol == "udp" and mapping.host_port
-    }
-    if not ports:
-        return
-    addresses = await env.links.list_host_addresses()
-    for port in ports if len(ports) <= _MAX_FLOW_DUMPS else [_ALL_PORTS]:
-        errors = await env.flows.delete([HOST_NETNS], addresses, FlowKind.DATAGRAMS, port)
-        for error in errors.values():
-            log.warning("network.flows_remain", place=HOST_NETNS, error=error.message)
+    """Delete the conntrack entries of UDP flows that bypassed DNAT. Errors: Internal."""
+    ports = {number for protocol, number in env.state.published_ports if protocol == "udp"}
+    for sandbox in env.store.all_sandboxes():
+        ports |= select_udp_ports(sandbox.port_mappings)
+    await delete_host_flows(env.networks, ports)

@@ -25,7 +25,7 @@ from engine.networks.env import NetworksEnv
 from engine.networks.link import build_link_spec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS
-from engine.ports.flows import FlowKind, TrackedFlows
+from engine.ports.flows import FlowKind
 from engine.ports.network import BridgeSpec, LinkSpec
 from skep.api.addresses import get_ip_version
 from skep.api.errors import Forbidden
@@ -49,9 +49,8 @@ class BridgeDriver(NetworkDriver):
 
     has_host_end = True
 
-    def __init__(self, env: NetworksEnv, flows: TrackedFlows) -> None:
+    def __init__(self, env: NetworksEnv) -> None:
         self._env = env
-        self._flows = flows
 
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         """Return the options of a new network, including defaults.
@@ -130,7 +129,7 @@ class BridgeDriver(NetworkDriver):
         addresses = [address for endpoint in endpoints for address in endpoint.addresses]
         if not addresses or all(mapping.protocol != "udp" for mapping in sandbox.port_mappings):
             return
-        errors = await self._flows.delete([HOST_NETNS], addresses, FlowKind.DATAGRAMS)
+        errors = await self._env.flows.delete([HOST_NETNS], addresses, FlowKind.DATAGRAMS)
         for error in errors.values():
             log.warning("network.flows_remain", place=HOST_NETNS, error=error.message)
 

@@ -8,6 +8,7 @@ from engine.events.bus import EventBus
 from engine.networks.drivers import Drivers
 from engine.networks.pending_repairs import PendingRepairs
 from engine.networks.store import NetworkStore
+from engine.ports.flows import TrackedFlows
 from engine.ports.network import Firewall, Links, NameServers, PortReservations
 from engine.settings import LiveSettings
 
@@ -26,5 +27,6 @@ class NetworksEnv:
     reservations: PortReservations
     events: EventBus
     name_servers: NameServers
+    flows: TrackedFlows
     drivers: Drivers = field(default_factory=Drivers)
     pending_repairs: PendingRepairs = field(default_factory=PendingRepairs)

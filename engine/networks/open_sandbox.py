@@ -33,6 +33,7 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.networks.subnets import check_no_overlap
+from engine.networks.udp_flows import delete_host_flows, select_udp_ports
 from engine.ports.network import UserNamespace
 from skep.api.errors import SkepError
 from skep.process.tasks import run_concurrently
@@ -205,3 +206,4 @@ async def _set_up(
         env.links.open_namespace(container_id, links, user_namespace),
         env.firewall.publish(record.port_mappings),
     )
+    await delete_host_flows(env, select_udp_ports(record.port_mappings))

@@ -16,6 +16,7 @@ from engine.networks.env import NetworksEnv
 from engine.networks.open_sandbox import reserve_port_mappings
 from engine.networks.publish import build_port_map, forward_ports
 from engine.networks.record import EndpointRecord, SandboxRecord
+from engine.networks.udp_flows import delete_host_flows, select_udp_ports
 from engine.ports.network import DefaultRoute
 from skep.api.types.networks import EndpointSettings
 
@@ -77,6 +78,7 @@ async def apply_routes_and_ports(
         await env.firewall.unpublish(old_sandbox.port_mappings)
         await env.firewall.publish(new_sandbox.port_mappings)
         forward_ports(env, new_sandbox.port_mappings)
+        await delete_host_flows(env, select_udp_ports(new_sandbox.port_mappings))
 
 
 def _retarget_mappings(

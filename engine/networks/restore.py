@@ -19,6 +19,7 @@ from engine.networks.publish import forward_ports, needs_userland_proxy
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import INGRESS_SANDBOX, SYSTEM_SANDBOXES
+from engine.networks.udp_flows import delete_host_flows, select_udp_ports
 from skep.api.errors import Internal, SkepError
 
 log = structlog.get_logger(__name__)
@@ -57,11 +58,13 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
         await _restore_sandbox(env, record)
     for record in dead_sandboxes:
         await _delete_record(env, record.container_id)
+    mappings = [mapping for record in live_sandboxes for mapping in record.port_mappings]
     await env.firewall.rebuild(
         [rules for result in driver_rules for rules in result.networks],
-        [mapping for record in live_sandboxes for mapping in record.port_mappings],
+        mappings,
         {port for result in driver_rules for port in result.tunnel_ports},
     )
+    await delete_host_flows(env, select_udp_ports(mappings))
 
 
 async def _restore_plugins(env: NetworksEnv, dead_sandboxes: Collection[SandboxRecord]) -> None:

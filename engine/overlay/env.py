@@ -18,7 +18,7 @@ class OverlayEnv:
     """The dependencies of overlay operations.
 
     `networks` is only passed on to the operations of `engine.networks`. The fields from
-    `settings` to `name_servers` refer to the same objects as the fields of `networks`.
+    `settings` to `name_servers`, and `flows`, refer to the same objects as those of `networks`.
     """
 
     networks: NetworksEnv

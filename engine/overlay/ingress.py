@@ -9,18 +9,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
+from itertools import chain
 from typing import NamedTuple
 
 import structlog
 from msgspec import UNSET
 
-from engine.core.networks.bindings import HostAddressUnavailable
+from engine.core.networks.bindings import HostAddressUnavailable, PortInUse
 from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
 from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort, compute_interim_targets
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SandboxRequest
+from engine.networks.udp_flows import delete_host_flows, delete_local_flows
 from engine.overlay.addresses import AddressMissing
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import retire_published_targets
@@ -159,6 +161,11 @@ async def _apply_tables(
         if host_mesh
         else {}
     )
+    opened_ports = (
+        [port for port in host_targets if not old_targets[port]]
+        if host_mesh and state.sandbox_mesh
+        else [*chain.from_iterable(map(_iter_published_ports, state.published.values()))]
+    )
     if host_mesh and state.sandbox_mesh and sandbox:
         interim_targets = compute_interim_targets(
             host_mesh,
@@ -200,6 +207,19 @@ async def _apply_tables(
         )
         for port, targets in old_targets.items():
             await retire_published_targets(env, port, targets, state.host_mesh.targets(port))
+    await _delete_untranslated_flows(env, opened_ports)
+
+
+async def _delete_untranslated_flows(env: OverlayEnv, ports: Iterable[Port]) -> None:
+    """Delete the UDP flows that began while these ports were closed.
+
+    The sandbox has such flows too, because the host keeps forwarding to it after a port closes.
+    """
+    numbers = {number for protocol, number in ports if protocol == "udp"}
+    if sandbox := env.store.sandbox(INGRESS_SANDBOX):
+        path, addresses = env.links.namespace_path(INGRESS_SANDBOX), _get_gwbridge_ips(sandbox)
+        await delete_local_flows(env.networks, path, addresses.values(), numbers)
+    await delete_host_flows(env.networks, numbers)
 
 
 async def _apply_sandbox_table(
@@ -322,12 +342,30 @@ def new_host_mesh_table(env: OverlayEnv) -> MeshTable:
     return MeshTable(f"{env.settings.current.firewall_table}-ingress", is_host=True)
 
 
+def _list_desired_ports(env: OverlayEnv) -> set[Port]:
+    services = env.state.published.values()
+    return {port for service in services for port in _iter_published_ports(service)}
+
+
+def retry_reservations(env: OverlayEnv) -> list[Port]:
+    """Reserve the published ports that have become free; return the ports that are still in use."""
+    in_use = []
+    for port in sorted(_list_desired_ports(env) - env.state.published_ports):
+        try:
+            reserve_port(env, port)
+        except PortInUse:
+            in_use.append(port)
+        except SkepError:
+            continue  # `_sync_reservations` has logged it
+        else:
+            env.state.published_ports.add(port)
+    return in_use
+
+
 def _sync_reservations(env: OverlayEnv) -> None:
     """Reserve the published ports, so that no other program or container on the node binds them."""
     state = env.state
-    desired = {
-        port for service in state.published.values() for port in _iter_published_ports(service)
-    }
+    desired = _list_desired_ports(env)
     for port in state.published_ports - desired:
         release_port(env, port)
         state.published_ports.discard(port)

@@ -393,6 +393,9 @@ class _Links:
     def namespace_path(self, key: str) -> str:
         return f"/run/netns/{key}"
 
+    async def list_host_addresses(self) -> set[str]:
+        return {"127.0.0.1"}
+
     def user_namespace_path(self, key: str) -> str:
         return f"/run/userns/{key}"
 
@@ -571,6 +574,7 @@ class Daemon:
             self.reservations,
             self.events,
             self.name_servers,
+            FakeFlows(),
         )
         self.overlay = OverlayEnv(
             networks,
@@ -582,12 +586,12 @@ class Daemon:
             networks.name_servers,
             FakeOverlayNamespaces(),
             FakeNftRunner(),
-            FakeFlows(),
+            networks.flows,
             FakeEncryption(),
             OverlayState(),
             FakeHealthPorts(),
         )
-        add_builtin_drivers(networks, self.overlay.flows)
+        add_builtin_drivers(networks)
         networks.drivers.add("overlay", OverlayDriver(self.overlay))
         unused = cast("Any", None)
         images = ImagesEnv(

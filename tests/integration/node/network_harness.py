@@ -154,6 +154,7 @@ def new_env(settings: Settings, records: FakeRecords, root: Path) -> OverlayEnv:
         BoundPorts(),
         EventBus(SystemClock()),
         DnsServers(),
+        KernelFlows(),
     )
     env = OverlayEnv(
         networks,
@@ -165,12 +166,12 @@ def new_env(settings: Settings, records: FakeRecords, root: Path) -> OverlayEnv:
         networks.name_servers,
         KernelOverlayNamespaces(root / "overlay"),
         SandboxNft({HOST_NETNS: ruleset}),
-        KernelFlows(),
+        networks.flows,
         KernelEsp(f"{settings.firewall_table}-esp", ruleset),
         OverlayState(),
         HealthServers(),
     )
-    add_builtin_drivers(networks, env.flows)
+    add_builtin_drivers(networks)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env
 

@@ -20,6 +20,7 @@ from engine.networks.publish import PublishingFailed
 from skep.api.errors import SkepError
 from skep.api.types.networks import NetworkCreateRequest, PortBinding
 from tests.integration.node.network_harness import NetworkHarness, create_harness, request, run
+from tests.integration.node.overlay_harness import in_namespace
 from tests.support import xdist_worker
 from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
@@ -379,6 +380,26 @@ async def test_udp_port_is_published(harness: NetworkHarness, address: str) -> N
 
     with serve_hello(sandbox.netns_path):
         assert await asyncio.to_thread(exchange) == b"hello"
+
+
+async def test_steady_udp_client_reaches_each_container_that_publishes_its_port(
+    harness: NetworkHarness, outside: str
+) -> None:
+    """A datagram to the closed port leaves a conntrack entry, which later ones would follow."""
+    client = in_namespace(outside, lambda: socket.socket(type=socket.SOCK_DGRAM))
+    with client:
+        client.settimeout(3 * TIMEOUT_SCALE)
+        client.connect(("10.213.77.1", int(_PORT)))
+        for container_id in ("a1", "a2"):
+            client.send(b"closed")
+            with pytest.raises(ConnectionRefusedError):
+                client.recv(100)
+
+            sandbox = await open_sandbox(harness.env, request(container_id, bindings(key="80/udp")))
+            with serve_hello(sandbox.netns_path):
+                client.send(b"published")
+                assert client.recv(100) == b"hello"
+            await close_sandbox(harness.env, container_id)
 
 
 @pytest.fixture

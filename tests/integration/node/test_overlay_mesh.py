@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from engine.adapters.network import nft_context
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX
 from engine.overlay.doctor import diagnose
 from engine.overlay.flows import age_flows
@@ -23,6 +24,7 @@ from engine.overlay.ingress import (
     set_published_services,
 )
 from engine.overlay.networks import put_overlay
+from engine.ports.flows import FlowKind
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
@@ -147,6 +149,48 @@ def test_udp_flow_moves_to_another_task_when_its_task_is_gone(
             assert again()[0] == b"the time is over"
 
 
+@pytest.mark.parametrize("family", [4, 6])
+@pytest.mark.parametrize("task", ["t1", "t2"])
+def test_udp_client_that_began_before_the_port_was_published_reaches_a_task(
+    pair: list[OverlayNode], family: int, task: str
+) -> None:
+    node1, node2 = pair
+    client = in_namespace(node2.netns_path, lambda: _open_sender(family))
+    node1.run(set_published_services(node1.overlay, NET, {}, replace_all=True))
+    with client, serve_udp(node1 if task == "t1" else node2, task) as receive:
+        client.connect((node1.address if family == 4 else node1.address6, PORT))
+        client.send(b"too early")
+        with pytest.raises(ConnectionRefusedError):
+            client.recv(100)
+
+        publish(node1, "udp", {task: 1})
+        client.send(b"published")
+
+        assert receive()[0] == b"published"
+
+
+def test_udp_client_reaches_a_remote_task_after_its_port_is_published_again(pair) -> None:
+    """The host still forwards the flow, so the untranslated entry is in the ingress sandbox."""
+    node1, node2 = pair
+    client = in_namespace(node2.netns_path, lambda: _open_sender(4))
+    sandbox_path = node1.overlay.links.namespace_path(INGRESS_SANDBOX)
+    publish(node1, "udp", {"t2": 1})
+    with client, serve_udp(node2, "t2") as receive:
+        client.connect((node1.address, PORT))
+        client.send(b"first")
+        assert (receive()[0], client.recv(100)) == (b"first", b"t2")
+        node1.run(set_published_services(node1.overlay, NET, {"s": None}))
+        node1.run(node1.overlay.flows.delete([sandbox_path], addresses_of(2), FlowKind.DATAGRAMS))
+        client.send(b"closed")
+        with pytest.raises(ConnectionRefusedError):
+            client.recv(100)
+
+        publish(node1, "udp", {"t2": 1})
+        client.send(b"published")
+
+        assert receive()[0] == b"published"
+
+
 def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
     """Both nftables tables are read after each transaction, for every placement of tasks."""
     node1, node2 = pair
@@ -196,6 +240,18 @@ def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
         assert history == sorted(history, key=new.issuperset), "the old side came back"
         assert history[-1] == new
     monkeypatch.undo()
+
+
+@pytest.mark.parametrize("protocol", ["tcp", "udp", "sctp"])
+def test_doctor_needs_no_names_of_protocols(pair, monkeypatch, protocol) -> None:
+    """The flag makes libnftables print numbers, as it does without /etc/protocols."""
+    numeric_protocols = 1 << 7
+    monkeypatch.setattr(nft_context, "_OUTPUT_JSON", nft_context._OUTPUT_JSON | numeric_protocols)
+    node1, _ = pair
+    node1.set_services({}, replace_all=True)
+    publish(node1, protocol, {"t1": 1, "t2": 1})
+
+    assert node1.run(diagnose(node1.overlay)) == []
 
 
 def test_published_ports_work_after_a_reboot_and_doctor_reports_drift(
