@@ -102,7 +102,7 @@ class FakeRepositories:
                 snapshot = Snapshot(
                     ID=self._new_id(), Time=step.Time, Volume=step.Volume, Owner=step.Owner,
                     ClusterID=step.ClusterID, WriterID=step.WriterID, IsDump=bool(step.Dump),
-                    SizeBytes=self.size_bytes, FileCount=1,
+                    SizeBytes=self.size_bytes, FileCount=min(self.size_bytes, 1),
                 )  # fmt: skip
                 repository.snapshots += [] if step.IsWarmUp else [snapshot]
                 return snapshot

@@ -22,8 +22,9 @@ from agent.data.restic.core.snapshots import (
     build_receipt_spec,
 )
 from agent.data.restic.hooks import BackupCommands, run_hooks
-from agent.data.restic.losses import list_backup_losses
+from agent.data.restic.losses import list_backup_losses, survey_volume
 from agent.data.restic.process import Write
+from agent.data.restic.survey import Survey
 from engine.volumes.staging import check_not_mounted, get_plain_volume
 from skep.api.errors import Conflict
 from skep.api.types.volume_steps import DUMP_FILE, BackUpVolume, Snapshot
@@ -53,27 +54,34 @@ async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgres
             await restic.back_up_folder(env.build_mount(step.Volume), spec, progress.update)
         return snapshot
     warnings: list[str] = []
+    entry_count = 0
     async with run_hooks(env, step) as commands:
         if step.Dump:
             summary = await _save_dump(restic, commands, step, spec, progress)
         else:
-            summary, warnings = await _save_files(env, restic, step, spec, progress)
+            summary, found = await _save_files(env, restic, step, spec, progress)
+            warnings, entry_count = await list_backup_losses(found), found["entry_count"]
     size_bytes, file_count = summary.total_bytes_processed, summary.total_files_processed
-    receipt = build_receipt_spec(step, token, size_bytes, file_count)
+    receipt = build_receipt_spec(step, token, size_bytes, file_count, entry_count)
     _, snapshot_id = await run_both(
         _save_receipt(restic, receipt, summary.snapshot_id),
         restic.find_full_id(summary.snapshot_id),
     )
     progress.update(size_bytes, size_bytes)
     return replace(
-        snapshot, ID=snapshot_id, SizeBytes=size_bytes, FileCount=file_count, Warnings=warnings
+        snapshot,
+        ID=snapshot_id,
+        SizeBytes=size_bytes,
+        FileCount=file_count,
+        EntryCount=entry_count,
+        Warnings=warnings,
     )
 
 
 async def _save_files(
     env: DataEnv, restic: Restic, step: BackUpVolume, spec: SnapshotSpec, progress: StepProgress
-) -> tuple[BackupSummary, list[str]]:
-    """Return the summary of a complete snapshot, and the warnings."""
+) -> tuple[BackupSummary, Survey]:
+    """Return the summary of a complete snapshot, and the survey of the volume."""
     record, mount = get_plain_volume(env.volumes, step.Volume), env.build_mount(step.Volume)
 
     async def save() -> BackupSummary:
@@ -88,7 +96,7 @@ async def _save_files(
 
     if step.IsStopped:
         check_not_mounted(env.volumes, step.Volume)
-    result = await run_both(save(), list_backup_losses(mount))
+    result = await run_both(save(), survey_volume(mount))
     if step.IsStopped:
         check_not_mounted(env.volumes, step.Volume)
     if (

@@ -27,9 +27,8 @@ async def survey_volume(mount: VolumeMount, *, punches_holes: bool = False) -> s
     return msgspec.json.decode(output, type=survey.Survey)
 
 
-async def list_backup_losses(mount: VolumeMount) -> list[str]:
+async def list_backup_losses(found: survey.Survey) -> list[str]:
     """Return a warning for each kind of name that a snapshot of the volume will not have."""
-    found = await survey_volume(mount)
     warnings = []
     if found["raw_links"] and await read_version() < _RAW_LINKS_VERSION:
         warnings.append(

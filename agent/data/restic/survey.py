@@ -24,7 +24,7 @@ _ZEROS: Final = bytes(_BLOCK_BYTES)
 
 
 class Survey(TypedDict):
-    """The number of regular files, and the first few paths with each oddity.
+    """The numbers of regular files and of all entries, and the first few paths with each oddity.
 
     raw_links:         symbolic links whose target is not UTF-8.
     replaced_links:    symbolic links whose target has U+FFFD, which restic writes for such bytes.
@@ -32,6 +32,7 @@ class Survey(TypedDict):
     """
 
     file_count: int
+    entry_count: int
     raw_links: list[str]
     replaced_links: list[str]
     raw_attributes: list[str]
@@ -39,13 +40,14 @@ class Survey(TypedDict):
 
 def survey_tree(root: str, *, punches_holes: bool = False) -> Survey:
     """Inspect every file below `root`, which may change meanwhile."""
-    survey = Survey(file_count=0, raw_links=[], replaced_links=[], raw_attributes=[])
+    survey = Survey(file_count=0, entry_count=0, raw_links=[], replaced_links=[], raw_attributes=[])
 
     def note(paths: list[str], path: str) -> None:
         if len(paths) < _MAX_PATHS:
             paths.append(os.fsencode(os.path.relpath(path, root)).decode(errors="backslashreplace"))
 
     for entry in _walk(root):
+        survey["entry_count"] += 1
         attributes = []
         with suppress(OSError):  # restic reports a file that it cannot read
             attributes = os.listxattr(entry.path, follow_symlinks=False)

@@ -76,6 +76,7 @@ async def _write_snapshot(run: OperationRun, repository: Repository) -> None:
         repository_id=repository.access.ID,
         size_bytes=snapshot.SizeBytes,
         file_count=snapshot.FileCount,
+        entry_count=snapshot.EntryCount,
         is_dump=snapshot.IsDump,
     )
 

@@ -30,13 +30,14 @@ class GoodBackup(Struct, frozen=True, kw_only=True):
     repository_id: str = ""
     size_bytes: int = 0
     file_count: int = 0
+    entry_count: int = 0
     is_dump: bool = False
     state_digest: str = ""
 
     @property
     def is_empty(self) -> bool:
-        """Whether the snapshot holds no data."""
-        return self.size_bytes == 0
+        """Whether the snapshot holds nothing. An empty file, a folder or a link is data."""
+        return not (self.size_bytes or self.file_count or self.entry_count)
 
 
 class BackupFailure(Struct, frozen=True, kw_only=True):

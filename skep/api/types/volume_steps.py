@@ -198,9 +198,11 @@ class RepositoryInfo(Struct, frozen=True):
 class Snapshot(Struct, frozen=True, kw_only=True):
     """A complete backup of a volume. `Time` is by the leader's clock, in RFC 3339.
 
-    WriterID:  tells a restored cluster from its original, which has the same `ClusterID`.
-    IsDump:    it holds the output of a dump command, not the volume's files.
-    Warnings:  what restic could not keep; only in the result of `BackUpVolume`.
+    WriterID:    tells a restored cluster from its original, which has the same `ClusterID`.
+    IsDump:      it holds the output of a dump command, not the volume's files.
+    FileCount:   the number of regular files.
+    EntryCount:  the number of names of any type, such as folders and links; 0 for a dump.
+    Warnings:    what restic could not keep; only in the result of `BackUpVolume`.
     """
 
     ID: str
@@ -212,7 +214,13 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     IsDump: bool = False
     SizeBytes: int = 0
     FileCount: int = 0
+    EntryCount: int = 0
     Warnings: list[str] = field(default_factory=list)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the snapshot holds nothing. An empty file, a folder or a link is data."""
+        return not (self.SizeBytes or self.FileCount or self.EntryCount)
 
 
 class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):

@@ -30,6 +30,7 @@ _BACKUP: Final = "skep.run"
 _RECEIPT: Final = "skep.receipt"
 _BYTES: Final = "skep.bytes"
 _FILES: Final = "skep.files"
+_ENTRIES: Final = "skep.entries"
 _VOLUME_NAME: Final = re.compile(r"[a-zA-Z0-9][\w.-]{0,254}", re.ASCII)
 _COUNT: Final = re.compile(r"[0-9]{1,18}")
 
@@ -72,9 +73,12 @@ def build_backup_spec(step: BackUpVolume, token: str) -> SnapshotSpec:
     return _build_spec(step, {_OWNER: step.Owner, _CONTENT: content, _BACKUP: token})
 
 
-def build_receipt_spec(step: BackUpVolume, token: str, size_bytes: int, files: int) -> SnapshotSpec:
+def build_receipt_spec(
+    step: BackUpVolume, token: str, size_bytes: int, files: int, entries: int
+) -> SnapshotSpec:
     """Describe the receipt. It has the sizes, which restic 0.14 does not list."""
-    return _build_spec(step, {_RECEIPT: token, _BYTES: str(size_bytes), _FILES: str(files)})
+    counts = {_BYTES: str(size_bytes), _FILES: str(files), _ENTRIES: str(entries)}
+    return _build_spec(step, {_RECEIPT: token, **counts})
 
 
 def select_complete(snapshots: Sequence[ResticSnapshot]) -> list[Snapshot]:
@@ -121,7 +125,8 @@ def _build_spec(step: BackUpVolume, tags: dict[str, str]) -> SnapshotSpec:
 
 def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
     volume, size, files = entry.get_tag(_VOLUME), receipt.get_tag(_BYTES), receipt.get_tag(_FILES)
-    if not (_VOLUME_NAME.fullmatch(volume) and _COUNT.fullmatch(size) and _COUNT.fullmatch(files)):
+    entries = receipt.get_tag(_ENTRIES) or "0"  # a receipt is valid without this tag
+    if not (_VOLUME_NAME.fullmatch(volume) and all(map(_COUNT.fullmatch, (size, files, entries)))):
         raise ValueError("invalid tags")
     return Snapshot(
         ID=entry.id,
@@ -133,4 +138,5 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
         IsDump=entry.get_tag(_CONTENT) == "dump",
         SizeBytes=int(size),
         FileCount=int(files),
+        EntryCount=int(entries),
     )

@@ -26,13 +26,17 @@ def select_expired(
     """Return the snapshots of one volume that no rule keeps.
 
     The rules count only periods that have a snapshot, and ages from the newest snapshot, so nothing
-    expires while backups fail. Empty snapshots are counted apart: they never displace data.
+    expires while backups fail. Snapshots with content, those with only names, and empty ones are
+    counted apart, so that the backups of a volume that has lost its data displace none before them.
     """
     if retention.keeps_all:
         return []
-    with_data = [snapshot for snapshot in snapshots if snapshot.SizeBytes]
-    empty = [snapshot for snapshot in snapshots if not snapshot.SizeBytes]
-    kept = _select_kept(with_data, retention, zone) | _select_kept(empty, retention, zone)
+    groups = (
+        [snapshot for snapshot in snapshots if snapshot.SizeBytes],
+        [snapshot for snapshot in snapshots if not (snapshot.SizeBytes or snapshot.is_empty)],
+        [snapshot for snapshot in snapshots if snapshot.is_empty],
+    )
+    kept = {id_ for group in groups for id_ in _select_kept(group, retention, zone)}
     return [snapshot for snapshot in snapshots if snapshot.ID not in kept]
 
 

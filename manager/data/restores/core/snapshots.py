@@ -47,7 +47,7 @@ class StoredSnapshot(Struct, frozen=True):
     @property
     def is_empty(self) -> bool:
         """Whether the snapshot holds no data."""
-        return self.snapshot.SizeBytes == 0
+        return self.snapshot.is_empty
 
     @property
     def short_id(self) -> str:

@@ -65,6 +65,25 @@ def describe(root):
     return {str(path.relative_to(root)): describe_file(path) for path in (root, *root.iterdir())}
 
 
+@pytest.mark.parametrize(
+    ("create", "is_empty"),
+    [
+        (lambda path: None, True),
+        (lambda path: path.touch(), False),
+        (lambda path: path.mkdir(), False),
+        (lambda path: path.symlink_to("order-2"), False),
+    ],
+    ids=["nothing", "file", "folder", "link"],
+)
+async def test_snapshot_without_bytes_is_empty_only_without_entries(node, create, is_empty):
+    create(node.volume / "marker")
+    await node.create_repository()
+
+    snapshots = [await node.back_up(), *await node.list_complete()]
+
+    assert [snapshot.is_empty for snapshot in snapshots] == [is_empty, is_empty]
+
+
 async def test_files_keep_their_metadata_also_with_plain_restic(node, tmp_path):
     fill(node.volume)
     await node.create_repository()

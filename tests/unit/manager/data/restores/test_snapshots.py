@@ -43,6 +43,14 @@ def test_empty_snapshot_is_passed_over_with_a_warning_unless_named(world) -> Non
     assert choose(world, Snapshot=empty.ID[:8])[0] == empty.ID
 
 
+@pytest.mark.parametrize("counts", [{"FileCount": 2}, {"EntryCount": 1}])
+def test_snapshot_of_only_empty_files_or_folders_is_restored(world, counts) -> None:
+    world.back_up("shop_pg", age_h=2)
+    markers = world.back_up("shop_pg", "", **counts)
+
+    assert choose(world) == (markers.ID, [])
+
+
 def test_snapshot_of_another_volume_is_not_found_by_its_id(world) -> None:
     other = world.back_up("shop_logs")
 

@@ -23,7 +23,7 @@ def write_backup(name, step=STEP):
     """Return a snapshot and its receipt, as restic lists them."""
     specs = {
         name: snapshots.build_backup_spec(step, name),
-        f"{name}-receipt": snapshots.build_receipt_spec(step, name, 12, 3),
+        f"{name}-receipt": snapshots.build_receipt_spec(step, name, 12, 3, 5),
     }
     return [
         ResticSnapshot(id=key, time=step.Time, tags=snapshots.format_tags(spec.tags).split(","))
@@ -44,6 +44,7 @@ def test_snapshot_with_a_receipt_is_listed_with_its_sizes():
             WriterID="w1",
             SizeBytes=12,
             FileCount=3,
+            EntryCount=5,
         )
     ]
 

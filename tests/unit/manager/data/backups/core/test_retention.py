@@ -20,6 +20,13 @@ def list_kept(snapshots, rules, zone="UTC"):
     return [s.ID for s in snapshots if s not in expired]
 
 
+def test_empty_snapshot_does_not_displace_empty_files_nor_they_content():
+    content, empty = snapshot("2026-01-01T01"), snapshot("2026-01-01T03", 0)
+    markers = Snapshot(ID="markers", Time="2026-01-01T02:00:00Z", Volume="pg", FileCount=2)
+
+    assert list_kept([content, markers, empty], "1") == [content.ID, markers.ID, empty.ID]
+
+
 TIMES = [
     "2025-12-31T12", "2026-01-31T12", "2026-02-01T12", "2026-02-07T01", "2026-02-07T23",
     "2026-02-09T03", "2026-02-09T04",
