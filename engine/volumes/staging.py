@@ -28,7 +28,9 @@ class VolumeMounted(Unavailable):
 
     def __init__(self, name: str, container_ids: list[str]) -> None:
         containers = ", ".join(map(short_id, container_ids))
-        super().__init__(f"the volume {name} is in use by running containers: stop {containers}")
+        super().__init__(
+            f"the volume {name} is in use by containers that have not stopped: {containers}"
+        )
 
 
 def get_plain_volume(env: VolumesEnv, name: str) -> VolumeRecord:

@@ -44,5 +44,5 @@ async def test_running_container_fails_only_the_final_check(volumes) -> None:
     volumes.store.add_mount("db", "c1")
 
     assert await check(volumes, "db", MayReplace=True) == StepDone()
-    with pytest.raises(VolumeMounted, match="stop c1"):
+    with pytest.raises(VolumeMounted, match="have not stopped: c1"):
         await check(volumes, "db", MayReplace=True, IsFinal=True)

@@ -144,7 +144,7 @@ async def test_repeated_retire_leaves_a_new_volume_of_that_name(env):
 async def test_only_a_running_container_blocks_an_install(env):
     env.store.acquire("db", "c1")
     env.store.add_mount("db", "c1")
-    with pytest.raises(VolumeMounted, match="stop c1"):
+    with pytest.raises(VolumeMounted, match="have not stopped: c1"):
         await install(env, STAGING, DB, 5, "db.old")
 
     env.store.remove_mount("db", "c1")
