@@ -219,6 +219,12 @@ NEW_LEADER_WARNING: Final = BehaviorChange(
     "has the warning `incomplete`, so `--strict` exits with 1",
     level=CompatibilityLevel.V0_4,
 )
+ROTATION_GATES: Final = BehaviorChange(
+    "`rotate` or `rollback` of a secret or config, while its rollout waits to be promoted",
+    "exits with 0, although the old tasks have the previous version",
+    "waits until all tasks have the version",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

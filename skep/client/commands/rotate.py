@@ -14,7 +14,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from skep.api.compatibility import ROTATION_WAITS
+from skep.api.compatibility import ROTATION_GATES, ROTATION_WAITS
 from skep.api.errors import InvalidArgument
 from skep.api.types.contents import (
     ContentVersion,
@@ -46,11 +46,13 @@ _ACTION_DESCRIPTIONS = {
 }
 
 WAIT_HELP = (
-    "Exit codes of the wait: 0: all tasks have the version, or a rollout waits to be promoted; 1: "
-    "a service was rolled back, or a newer version has replaced it; 3: an update is paused by a "
-    "failure, or makes no progress; 4: timed out; 5: no response from the daemon."
+    "Exit codes of the wait: 0: all tasks have the version; 1: a service was rolled back, or a "
+    "newer version has replaced it; 3: an update is paused by a failure, or makes no progress; 4: "
+    "timed out; 5: no response from the daemon. The wait continues while a rollout waits to be "
+    "promoted; below the compatibility level 0.4.0, it ends there with 0."
 )
 _UNFINISHED_STATES = (RotationState.UPDATING, RotationState.ROLLING_BACK)
+_FAILED_STATES = (RotationState.ROLLED_BACK, RotationState.HALTED)
 
 
 def _add_common_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
@@ -209,15 +211,24 @@ def watch_rotation(
     if args.detach:
         return ExitCode.OK
     on_timeout = f"the update continues: see `skep {kind} usage {args.name}`"
-    poll = partial(_poll, api, kind, args.name, rotation.ID, set(rotation.Services))
+    poll = partial(_poll, api, kind, args.name, rotation.ID, set(rotation.Services), set())
     with redirect_stdout(sys.stderr):
         return wait(args, poll, on_timeout=on_timeout)
 
 
 def _poll(
-    api: ApiClient, kind: str, name: str, version_id: str, watched: set[str], progress: Progress
+    api: ApiClient,
+    kind: str,
+    name: str,
+    version_id: str,
+    watched: set[str],
+    gates: set[str],
+    progress: Progress,
 ) -> ExitCode | None:
-    """Poll the rotation, including services with an update pending from an earlier command."""
+    """Poll the rotation, including services with an update pending from an earlier command.
+
+    gates:  the pauses that have been announced.
+    """
     try:
         status = api.get(api_path(f"{kind}s", version_id, "rotation"), RotationStatus)
     except ErrorResponse as error:
@@ -232,6 +243,15 @@ def _poll(
     services = [service for service in status.Services if service.Service in watched]
     progress.update(*map(_format_progress, services))
     if any(service.State in _UNFINISHED_STATES for service in services):
+        return None
+    paused = [service for service in services if service.State is RotationState.PAUSED]
+    has_failed = any(service.State in _FAILED_STATES for service in services)
+    if paused and not has_failed and not is_change_disabled(api, ROTATION_GATES):
+        for service in paused:
+            if (gate := _format_progress(service)) not in gates:
+                gates.add(gate)
+                command = f"skep rollout promote {service.Service}"
+                progress.warn(f"old tasks still use the previous version; waiting for `{command}`")
         return None
     return _report_result(progress, kind, name, services)
 
@@ -250,7 +270,7 @@ def _report_result(
             progress.warn(f"run `skep rollout promote {service.Service}` to continue")
         elif service.State is not RotationState.DONE:
             progress.warn(f"{service.Service} has not taken the version: {service.Message}")
-    if states.isdisjoint((RotationState.ROLLED_BACK, RotationState.HALTED)):
+    if states.isdisjoint(_FAILED_STATES):
         return ExitCode.OK
     progress.warn(f"rotate to other content, or go back with `skep {kind} rollback {name}`")
     return ExitCode.FAILED if RotationState.ROLLED_BACK in states else ExitCode.HALTED

@@ -53,6 +53,22 @@ def test_repeated_rotation_waits_only_for_an_unfinished_rotation(
     assert run_scripted(responses, "secret", "rotate", "key", __file__) == exit_code
 
 
+@pytest.mark.parametrize("words", [("rotate", "key", __file__), ("rollback", "key")], ids=str)
+@pytest.mark.parametrize(
+    ("responses", "flags", "exit_code"),
+    [
+        ([status("paused"), status("paused"), status("updating"), status("done")], [], 0),
+        ([status("paused"), status("rolled back")], [], 1),
+        ([status("paused")], ["--timeout=10ms"], 4),
+    ],
+)
+def test_wait_continues_at_a_gate_from_level_0_4(
+    words: tuple[str, ...], responses: list, flags: list[str], exit_code: int, capsys
+) -> None:
+    assert run_scripted([ROTATED, *responses], "secret", *words, *flags, level="0.4.0") == exit_code
+    assert capsys.readouterr().err.count("`skep rollout promote web`") == 1
+
+
 def test_dry_run_prints_the_effects(capsys: pytest.CaptureFixture[str]) -> None:
     web = {"Service": "web", "Action": "restart", "Tasks": 3, "Strategy": "canary"}
     plan = {"Version": 2, "Unchanged": False, "Updates": [web], "Warnings": []}
