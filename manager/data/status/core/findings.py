@@ -16,7 +16,6 @@ from manager.services.core.backup_settings import (
     select_own_mounts,
 )
 from manager.state.core.query import View
-from manager.state.objects.backup import backup_record_id
 from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
@@ -67,22 +66,22 @@ def _advise_on_lost_copies(view: View) -> list[StatusAdvice]:
 
 
 def _advise_on_backups(view: View) -> list[StatusAdvice]:
-    """Return one piece of advice for all volumes that have a home and no backup."""
+    """Return one piece of advice for all volumes that have a home and no backup schedule."""
     if is_change_disabled(view, BACKUP_ADVICE) or not (names := _list_unprotected(view)):
         return []
     advice = StatusAdvice(
         Reason="no-backup",
         Names=sorted(names)[:_MAX_NAMES],
         Message=f"{join_names(names)} {'has' if len(names) == 1 else 'have'} a home node and no "
-        f"backup. Set the label {BACKUP_SCHEDULE} on the volume or its service, or set it to off "
-        "if the data needs no backup",
-        Command="skep volume ls --filter home=true --filter backup=false",
+        f"backup schedule. Set the label {BACKUP_SCHEDULE} on the volume or its service, or set it "
+        "to off if the data needs no backup",
+        Command="skep volume ls --filter home=true",
     )
     return [advice]
 
 
 def _list_unprotected(view: View) -> list[str]:
-    """Return the volumes in use that have no backup, and whose labels say nothing about one."""
+    """Return the volumes in use without a schedule label, even if they have an old snapshot."""
     names = {
         name
         for claim in view.claims
@@ -95,7 +94,6 @@ def _list_unprotected(view: View) -> list[str]:
         name
         for name in names
         if not BACKUP_SCHEDULE.is_set(merge_labels(select_own_mounts(whole, mounts.get(name, []))))
-        and not ((record := whole.volume_backups.get(backup_record_id(name))) and record.last_good)
     ]
 
 

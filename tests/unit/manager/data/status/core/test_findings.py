@@ -122,11 +122,16 @@ def test_one_advice_names_all_volumes_with_a_home_and_no_backup(cluster):
     create_database(cluster)
     assert [advice.Names for advice in list_advice(cluster.view)] == [["data-1", "data-2"]]
 
-    cluster.record("data-1", schedule="")
-    assert [advice.Names for advice in list_advice(cluster.view)] == [["data-2"]]
-
     cluster.call(remove_service(cluster.env, "db"))
     assert list_advice(cluster.view) == []
+
+
+def test_snapshot_without_a_schedule_does_not_end_the_advice(cluster):
+    create_database(cluster)
+
+    cluster.record("data-1", schedule="")
+
+    assert [advice.Names for advice in list_advice(cluster.view)] == [["data-1", "data-2"]]
 
 
 def test_schedule_off_says_that_a_volume_needs_no_backup(cluster):
