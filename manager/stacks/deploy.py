@@ -17,9 +17,11 @@ from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.env import RolloutsEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.sources import find_source
+from manager.services.core.backup_settings import list_backup_settings
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_rejection
 from manager.stacks.core.admission import check_deadline, check_stack_spec
+from manager.stacks.core.ended_backups import iter_backup_hazards
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
@@ -32,6 +34,7 @@ from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
+from manager.state.objects.rollout import RolloutState
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.local_images import list_older_node_ids
 from manager.state.queries.secret_versions import list_versions
@@ -42,6 +45,7 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
+from skep.api.labels.table.rollouts import ROLLOUT_BAKE
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import (
@@ -69,13 +73,18 @@ class StackRefused(InvalidArgument):
 class DeployInProgress(Conflict):
     """A stack has only one deploy at a time."""
 
-    def __init__(self, revision: StackRevision) -> None:
+    def __init__(self, revision: StackRevision, baking_names: Sequence[str] = ()) -> None:
         stack, state = revision.stack, revision.state.replace("_", " ")
+        bakes = "".join(
+            f". {name} only keeps its old tasks for {ROLLOUT_BAKE.name}: "
+            f"`skep rollout complete {name}` ends that now"
+            for name in baking_names
+        )
         super().__init__(
             f"revision {revision.number} of stack {stack} is still {state}: wait for it with "
             f"`skep stack status --watch {stack}`, or end it with `skep stack rollback {stack}`. "
             "A deploy with --queue waits for it, and one with --replace takes its place; add "
-            "--skip-canary for a hotfix"
+            f"--skip-canary for a hotfix{bakes}"
         )
 
 
@@ -230,11 +239,13 @@ def _simulate_deploy(
     stack = request.Spec.Name
     changeset = Changeset(tx, stack, "", collector)
     baseline = take_snapshot(tx, stack, uses_stable_specs=True)
+    backups = list_backup_settings(tx)
     with tx.savepoint():
         applied_request = apply_spec(changeset, images.pin_request(request))
         images.record(changeset)
         warn_of_older_nodes(changeset, older_ids)
         changes = forecast_changes(changeset)
+        changeset.hazards += iter_backup_hazards(tx, backups, changeset.list_pruned_services())
         phases = divide_into_steps(changeset, applied_request, baseline)
     plan_id = _compute_plan_id(changeset, request)
     # Write the revision and all steps too, so that the size limit and authorization cover them.
@@ -274,7 +285,12 @@ def check_idle(tx: View | Transaction, stack: str, *, may_replace: bool = False)
     """Check that a deploy may start. Errors: DeployInProgress, JobInProgress."""
     running = find_in_progress(tx, stack)
     if running is not None and not may_replace:
-        raise DeployInProgress(running)
+        baking_names = [
+            watched.name
+            for watched in running.watched
+            if (rollout := tx.rollouts.get(watched.id)) and rollout.state is RolloutState.BAKING
+        ]
+        raise DeployInProgress(running, baking_names)
     if running is not None and (jobs := list_running_jobs(tx, running)):
         raise JobInProgress(running, jobs)
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 
 from msgspec.structs import replace
 
 from manager.access.core.view import hide_service_names
 from manager.orchestrator.core.immediate import make_immediate
+from manager.services.core.backup_settings import BackupSettings, list_backup_settings
 from manager.stacks.apply import apply_snapshot
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
+from manager.stacks.core.ended_backups import iter_backup_hazards
 from manager.stacks.core.exited_servers import iter_rerun_hazards
 from manager.stacks.core.history import (
     ROLLBACK_SUMMARY,
@@ -114,10 +117,11 @@ def _simulate_rollback(
     changeset = Changeset(tx, stack, "", restores_secrets=request.RestoreSecrets)
     current = take_snapshot(tx, stack, uses_stable_specs=True)
     target = _find_rollback_target(tx, stack, request.Revision, current)
+    backups = list_backup_settings(tx)
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(tx, stack, request)
     images.record(changeset)
-    return target.snapshot, _to_rollback_plan(changeset, target.number)
+    return target.snapshot, _to_rollback_plan(changeset, target.number, backups)
 
 
 def _simulate_abort(
@@ -133,11 +137,12 @@ def _simulate_abort(
             Stack=stack, Revision=revision.number, IsAborted=True, Defaults=revision.defaults
         )
     removals = [*iter_removals(tx, revision)]
+    backups = list_backup_settings(tx)
     changeset = undo_deploy(tx, revision)
     removals = [change for change in removals if not _is_kept(changeset, change)]
     changeset.warnings += [f"{subject}: {note}" for subject, note in changeset.notes]
     _make_rollbacks_immediate(tx, stack, request)
-    plan = _to_rollback_plan(changeset, revision.number)
+    plan = _to_rollback_plan(changeset, revision.number, backups)
     return replace(
         plan,
         IsAborted=True,
@@ -161,8 +166,13 @@ def _make_rollbacks_immediate(tx: Transaction, stack: str, request: StackRollbac
             tx.services.update(immediate)
 
 
-def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
+def _to_rollback_plan(
+    changeset: Changeset, number: int, backups: Mapping[str, BackupSettings]
+) -> StackRollbackPlan:
     changes = forecast_changes(changeset)
+    changeset.hazards += iter_backup_hazards(
+        changeset.tx, backups, changeset.list_pruned_services()
+    )
     changeset.hazards += iter_rerun_hazards(changeset.tx, changes)
     return StackRollbackPlan(
         Stack=changeset.stack,

@@ -8,10 +8,12 @@ from msgspec.structs import replace
 
 from manager.access.core.view import hide_service_names
 from manager.orchestrator.data_loss.core.hazards import list_data_hazards
+from manager.services.core.backup_settings import list_backup_settings
 from manager.services.core.spec_diff import diff_specs
 from manager.services.revisions import admit_revision, apply_rollback
 from manager.services.update import find_current_service
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.ended_backups import iter_backup_hazards
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
 from manager.stacks.forecast import list_downtime_hazards
 from manager.state.core.transaction import Transaction
@@ -41,6 +43,7 @@ def _simulate_rollback(
     old = resolve_service(tx.services, ref)
     stack, name = get_owner(old), old.spec.Name
     changeset = Changeset(tx, stack, "")
+    backups = list_backup_settings(tx)
     warnings = [*(apply_rollback(tx, ref, number, image, "").Warnings or ())]
     service = tx.services.require(old.id)
     placed: list[Task] = []
@@ -51,6 +54,7 @@ def _simulate_rollback(
     services = list_services(tx, stack) if stack else [service]
     changeset.hazards += list_downtime_hazards(changeset, forecasts, services)
     changeset.hazards += list_data_hazards(tx, [service], placed)
+    changeset.hazards += iter_backup_hazards(tx, backups)
     change = StackChange(
         Kind="service",
         Name=name,

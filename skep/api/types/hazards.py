@@ -11,7 +11,7 @@ class HazardKind(StrEnum):
     """The kinds of hazards, in the order in which a plan lists them."""
 
     DATA = "data"
-    """A task would start without its data, or alongside a second copy."""
+    """A task would start without its data, or alongside a second copy; or backups end."""
     CREDENTIAL = "credential"
     ACCESS = "access"
     """A service loses its password, its list of allowed addresses, or its maintenance page."""

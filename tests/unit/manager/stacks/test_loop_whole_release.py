@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.release import ReleaseFailing
 from manager.rollouts.operations import inspect_rollout
+from manager.stacks.deploy import DeployInProgress
 from manager.stacks.status import inspect_stack
 from manager.state.core.transaction import Transaction
 from skep.api.compatibility import CompatibilityLevel
@@ -122,6 +123,15 @@ def test_bake_does_not_end_and_cannot_be_completed_after_a_crash(shop: Shop) -> 
     assert inspect_rollout(shop.env, "shop_web").State == "baking"
     with pytest.raises(ReleaseFailing):
         shop.control("web", RolloutCommand.COMPLETE)
+
+
+def test_deploy_during_a_bake_is_refused_with_the_command_that_ends_it(shop: Shop) -> None:
+    start_canary(shop)
+    shop.control("web", RolloutCommand.PROMOTE)
+    shop.wait(2)
+
+    with pytest.raises(DeployInProgress, match="`skep rollout complete shop_web`"):
+        shop.start(release("v3"))
 
 
 def test_aborted_canary_takes_the_worker_back(shop: Shop) -> None:

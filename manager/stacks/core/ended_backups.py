@@ -1,0 +1,35 @@
+"""Name the volumes whose backups a deploy or a rollback ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from manager.services.core.backup_settings import BackupSettings, list_backup_settings
+from manager.state.core.transaction import Transaction
+from skep.api.labels.table.backups import BACKUP_ON_DEPLOY, BACKUP_SCHEDULE
+from skep.api.types.hazards import Hazard, HazardKind
+
+
+def iter_backup_hazards(
+    tx: Transaction, before: Mapping[str, BackupSettings], removed_names: Iterable[str] = ()
+) -> Iterator[Hazard]:
+    """Yield a hazard for each volume that loses its schedule, or else its backups before deploys.
+
+    before:         the result of `list_backup_settings` before the services were written.
+    removed_names:  the services that are still stored, but will be removed.
+    """
+    after = list_backup_settings(tx, dict.fromkeys(removed_names)) if before else {}
+    for volume, old in sorted(before.items()):
+        new = after.get(volume, BackupSettings(volume=volume))
+        if old.schedule is not None and new.schedule is None:
+            message, label = "its scheduled backups end", BACKUP_SCHEDULE.name
+        elif old.is_on_deploy and not new.is_on_deploy:
+            message, label = "its backups before deploys end", BACKUP_ON_DEPLOY.name
+        else:
+            continue
+        yield Hazard(
+            Kind=HazardKind.DATA.value,
+            Object=f"volume {volume}",
+            Message=message,
+            Remedy=f"if that is not intended, deploy with {label} and its other backup labels",
+        )
