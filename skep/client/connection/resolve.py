@@ -83,6 +83,8 @@ def read_context_endpoint(config_dir: Path, name: str) -> Endpoint:
     endpoint = parse_endpoint(
         daemon.Host, TlsFiles(not daemon.SkipTLSVerify, ca, cert, key) if uses_tls else None
     )
+    if endpoint.scheme == "ssh" and endpoint.path == DEFAULT_SOCKET:
+        return replace(endpoint, is_setup_context=True)
     return (
         replace(endpoint, login=name) if cert and is_login_context(config_dir, name) else endpoint
     )

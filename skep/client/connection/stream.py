@@ -12,6 +12,7 @@ from skep.client.connection.transport import SocketTransport, Transport
 from skep.client.core.endpoint import DEFAULT_SOCKET, Endpoint
 
 _CONNECT_TIMEOUT_S = 30.0
+_SOCKET_DENIED = "Only root and the socket's group may use it"
 
 
 class DaemonStream:
@@ -77,9 +78,7 @@ class DaemonStream:
             failure = "lost the connection to" if self._has_received else "cannot reach"
             message = f"{failure} {self._endpoint}: {error.strerror or error}"
             if isinstance(error, PermissionError) and self._endpoint.scheme == "unix":
-                raise Forbidden(
-                    f"{message}. Only root and the socket's group may use it"
-                ) from error
+                raise Forbidden(f"{message}. {_SOCKET_DENIED}") from error
             if isinstance(error, FileNotFoundError) and self._endpoint.path == DEFAULT_SOCKET:
                 message += ". Start the daemon, or choose a node with `docker context use` or -H"
             if isinstance(error, ConnectionResetError) and not self._has_received:
@@ -89,6 +88,8 @@ class DaemonStream:
                     "\nTo use this login at another manager of the cluster: "
                     f"skep login --move ADDRESS --context {self._endpoint.login}"
                 )
+            if self._endpoint.scheme == "ssh" and not self._has_received:
+                message += _suggest_other_access(self._endpoint, message)
             raise Unavailable(message) from error
 
 
@@ -112,6 +113,22 @@ def suggest_tls_setting(endpoint: Endpoint) -> str:
     if endpoint.tls is None:
         return ". If it uses TLS, add --tlsverify"
     return ". It may need a client certificate from its authority"
+
+
+def _suggest_other_access(endpoint: Endpoint, message: str) -> str:
+    """Return a hint for a daemon that ssh has not reached; "" if there is none."""
+    user = f"{endpoint.user}@" if endpoint.user else ""
+    if _SOCKET_DENIED in message:  # from `skep dial-stdio` on the node
+        port = f"-p {endpoint.port} " if endpoint.port else ""
+        return (
+            f"\nTo run a command there as root: ssh {port}{user}{endpoint.host} sudo skep COMMAND"
+        )
+    if endpoint.is_setup_context:
+        return (
+            "\nIf this machine is down, switch to another manager. On a manager of an existing "
+            f"cluster, this only sets up your access and a context: skep cluster init {user}MANAGER"
+        )
+    return ""
 
 
 def _open_transport(endpoint: Endpoint, ssh_relay: str, timeout_s: float) -> Transport:

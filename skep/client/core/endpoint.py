@@ -37,6 +37,8 @@ class Endpoint(Struct, frozen=True):
     tls: TlsFiles | None = None
     login: str = ""
     """The name of the context, if `skep login` has written it for this manager."""
+    is_setup_context: bool = False
+    """Whether it comes from a context with the address that `skep cluster init` writes."""
 
     @property
     def authority(self) -> str:
