@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
+from skep.api.labels.table.rollouts import ROLLOUT_BAKE
 from skep.api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
 
 READY, ROLLED_BACK, REMOVED = "ready", "rolled back", "removed"
@@ -105,13 +106,22 @@ class DeployTracker:
             line = f"{row.name}: rolling out at {step[0]}"
             if line not in self._logged or quiet_s < _SLOW_S:
                 return line
-            return (
-                f"{row.name}: {step[0]} waits for its tasks, its time, or enough requests: "
-                f"see `skep rollout status {row.name}`"
-            )
+            return _explain_slow_step(row, step[0])
         if quiet_s < _SLOW_S or row.detail.startswith("waits for the phase"):
             return ""
         return f"{row.name}: {row.detail or row.state}"
+
+
+def _explain_slow_step(row: ServiceRow, step: str) -> str:
+    if ": baking" in row.detail:
+        return (
+            f"{row.name}: keeps its old tasks for {ROLLOUT_BAKE.name} ({ROLLOUT_BAKE.default} by "
+            f"default): `skep rollout complete {row.name}` stops them now"
+        )
+    return (
+        f"{row.name}: {step} waits for its tasks, its time, or enough requests: "
+        f"see `skep rollout status {row.name}`"
+    )
 
 
 def _count_tasks(service: StackServiceStatus | None) -> str:

@@ -55,12 +55,22 @@ def test_rollout_gets_a_line_for_each_step_and_pause() -> None:
 
 
 def test_slow_step_of_a_rollout_is_explained_once() -> None:
+    holding = "deploying", "rolling_out", "step 2/2 (100 %), 100 % of traffic: holding"
+
+    assert log((0, *holding), (44, *holding), (45, *holding), (120, *holding)) == [
+        "[0:00] web: rolling out at step 2/2 (100 %)",
+        "[0:45] web: step 2/2 (100 %) waits for its tasks, its time, or enough requests: "
+        "see `skep rollout status web`",
+    ]
+
+
+def test_long_bake_is_explained_with_the_command_that_ends_it() -> None:
     baking = "deploying", "rolling_out", "step 2/2 (100 %), 100 % of traffic: baking"
 
     assert log((0, *baking), (44, *baking), (45, *baking), (120, *baking)) == [
         "[0:00] web: rolling out at step 2/2 (100 %)",
-        "[0:45] web: step 2/2 (100 %) waits for its tasks, its time, or enough requests: "
-        "see `skep rollout status web`",
+        "[0:45] web: keeps its old tasks for skep.rollout.bake (10m by default): "
+        "`skep rollout complete web` stops them now",
     ]
 
 
