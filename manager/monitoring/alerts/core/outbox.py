@@ -100,7 +100,7 @@ def _describe(event: AlertEvent) -> Iterator[str]:
     alert = event.alert
     subject = f"{alert.kind} {alert.name}".strip()
     if event.type is AlertEventType.RESOLVED:
-        yield f"resolved: {subject}: {alert.reason} has ended"
+        yield f"resolved: {subject}: the problem `{alert.reason}` has ended"
         return
     yield f"{alert.level}: {subject}: {alert.message}"
     if alert.after:
