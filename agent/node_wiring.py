@@ -18,7 +18,7 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay, ManagerAttachments
-from agent.adapters.host_firewall import check_host_firewall
+from agent.adapters.host_firewall import check_host_firewall, check_port_conflicts
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.overlay_journal import OverlayJournal
@@ -34,7 +34,7 @@ from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv
 from agent.data.handlers import build_handlers
-from agent.data.inventory import list_named_volumes
+from agent.data.inventory import list_volumes_with_writers
 from agent.data.restic.hooks import recover_hooks
 from agent.data.runner import StepRunner
 from agent.health.disks import DiskSpaceMonitor
@@ -183,7 +183,9 @@ def new_node(
 
     counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)
     store = engine.containers.volumes.store
-    reporter = VolumeReporter(partial(list_named_volumes, store), store.changed, clock, random)
+    engine.containers.store.on_mounting_change = store.changed.notify
+    list_volumes = partial(list_volumes_with_writers, engine.containers)
+    reporter = VolumeReporter(list_volumes, store.changed, clock, random)
     bridges = BridgeSubnets(engine.containers.networks)
     health.add_problem_source("the bridges' subnets", bridges.list_problems)
     node: SwarmNode = SwarmNode(
@@ -294,6 +296,7 @@ def _create_health_monitor(engine: Engine, clock: Clock, random: RandomSource) -
     fetch_gateway_report = EngineOverlay(engine.overlay).gateway_report
     health.add_check("the gateway", partial(check_gateway, fetch_gateway_report, clock))
     health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
+    health.add_check("the published ports", partial(check_port_conflicts, engine.overlay))
     return health
 
 

@@ -26,6 +26,7 @@ from engine.access.tasks import create_admission, select_task_images
 from engine.containers.api_socket import remount_limited_socket
 from engine.containers.create import create
 from engine.containers.env import ContainersEnv
+from engine.containers.exclusive_mounts import explain_outside_writer
 from engine.containers.record import ContainerRecord
 from engine.containers.remove import remove
 from engine.containers.start import start
@@ -63,6 +64,7 @@ _MAX_DRAIN_POLLS, _MAX_POLLS_FOR_ACCEPTED = 50, 10
 _PORT_POLL_S = 0.1
 # Health checks are polled, because a check that does not change the status emits no event.
 _CHECK_POLL_S = 0.25
+_WRITER_POLL_S = 0.5
 
 
 class EngineExecutor:
@@ -194,6 +196,15 @@ class EngineExecutor:
         if entrypoint and entrypoint[0].endswith(("init", "tini")):  # e.g. s6 must be PID 1
             return False
         return bool(env.settings.current.init_path or env.files.find_init_binary())
+
+    async def wait_sole_writer(self, container_id: str, set_notice: Callable[[str], None]) -> None:
+        """Wait until no container outside the swarm can write to data that allows one writer."""
+        try:
+            while reason := explain_outside_writer(self._env, self._get_record(container_id)):
+                set_notice(f"waits for {reason}")
+                await self._env.clock.sleep(_WRITER_POLL_S)
+        finally:
+            set_notice("")
 
     async def start(self, container_id: str) -> None:
         """Start the container."""

@@ -20,6 +20,7 @@ from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
+from skep.api.types.claims import EXCLUSIVE_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
@@ -170,7 +171,10 @@ def _build_labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
         "service.id": task.ServiceID,
         "service.name": task.ServiceName,
     }
-    return {**spec.Labels, **{LABEL_PREFIX + name: value for name, value in task_labels.items()}}
+    labels = {**spec.Labels, **{LABEL_PREFIX + name: value for name, value in task_labels.items()}}
+    if sources := task.ServiceLabels.get(EXCLUSIVE_LABEL):
+        labels[EXCLUSIVE_LABEL] = sources
+    return labels
 
 
 def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from engine.containers.env import ContainersEnv
+from engine.containers.exclusive_mounts import map_long_lived_writers
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
@@ -32,6 +36,15 @@ def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
         )
         for record in sorted(filter(_is_named, store.all()), key=rank)
         if not record.staging_for
+    ]
+
+
+def list_volumes_with_writers(env: ContainersEnv) -> list[ReportedVolume]:
+    """Return the named volumes, each with a container outside the swarm that can write to it."""
+    writers = map_long_lived_writers(env)
+    return [
+        replace(volume, Writer=writers.get(volume.Name, "")[:MAX_TEXT_LENGTH])
+        for volume in list_named_volumes(env.volumes.store)
     ]
 
 

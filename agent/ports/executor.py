@@ -86,6 +86,13 @@ class Executor(Protocol):
         """
         ...
 
+    async def wait_sole_writer(self, container_id: str, set_notice: Callable[[str], None]) -> None:
+        """Wait until no container outside the swarm can write to data that allows one writer.
+
+        set_notice:  called with the reason of the wait, and with "" afterwards.
+        """
+        ...
+
     async def start(self, container_id: str) -> None:
         """Start the container; do nothing if it is already running."""
         ...

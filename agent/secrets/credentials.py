@@ -88,6 +88,12 @@ class TaskCredentials:
         if text or task_id in self._task_entries:
             self._ensure_task_entry(task_id).notices.set_problem("pull", text, "task.pull_hangs")
 
+    def set_writer_notice(self, task_id: str, text: str) -> None:
+        """Report in a task's status which container has its data. Empty text clears the notice."""
+        if text or task_id in self._task_entries:
+            notices = self._ensure_task_entry(task_id).notices
+            notices.set_problem("writer", text, "task.waits_for_writer")
+
     async def resolve(
         self, task: AssignedTask, node: TemplateNodeInfo, assigned: Mapping[str, AssignedSecret]
     ) -> Mapping[str, AssignedSecret]:

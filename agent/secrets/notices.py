@@ -1,4 +1,4 @@
-"""Add lease, identity token and image pull problems to a task's reported status."""
+"""Add lease, identity token, image pull and volume problems to a task's reported status."""
 
 from __future__ import annotations
 

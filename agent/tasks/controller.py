@@ -152,6 +152,8 @@ class TaskController:
             await self._rewrite_files()
         await self._reopen_socket(container_id)
         if not self._env.executor.inspect(container_id).pid:
+            set_notice = partial(self._env.credentials.set_writer_notice, self._task.ID)
+            await self._env.executor.wait_sole_writer(container_id, set_notice)
             if self._volumes is not None:  # the node may have restarted since `prepare`
                 await self._volumes.acquire(self._task, self._env.build_container(self._task))
             await self._env.credentials.prepare_start(self._task, self._rewrite_files)

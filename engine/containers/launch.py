@@ -15,6 +15,7 @@ from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
+from engine.containers.exclusive_mounts import check_exclusive_mounts
 from engine.containers.mounts import get_mount_label, prepare_mounts
 from engine.containers.oci_spec import (
     MountedRootfs,
@@ -59,6 +60,7 @@ async def launch(
     try:
         for check in env.start_checks.values():
             check(record)
+        check_exclusive_mounts(env, record)
         record = await with_apparmor_profile(env, record)
         sandbox, monitored = await _start_process(env, record, tracked)
         record = _with_running_state(env, record, sandbox, monitored)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 
 from engine.containers.record import ContainerRecord
@@ -27,6 +29,7 @@ class ContainerStore:
     """Stores the records of this engine's containers. Reads are served from memory.
 
     `generation` increases with every change: caches are valid while it is unchanged.
+    `on_mounting_change` is called when a container with mounts changes, unless it is a task.
     """
 
     def __init__(self, records: Records) -> None:
@@ -35,6 +38,7 @@ class ContainerStore:
         self._names: dict[str, str] = {}
         self._ids_by_stack: dict[str, set[str]] = {}
         self.generation = 0
+        self.on_mounting_change: Callable[[], None] = lambda: None
 
     @property
     def unfiltered(self) -> ContainerStore:
@@ -121,6 +125,7 @@ class ContainerStore:
         """Update a container in memory only; `save` persists it."""
         self.generation += 1
         self._by_id[record.id] = record
+        self._notify(record)
         if record.stack:  # a container's stack never changes once it is set
             self._ids_by_stack.setdefault(record.stack, set()).add(record.id)
 
@@ -145,6 +150,7 @@ class ContainerStore:
         self.generation += 1
         record = self._by_id.pop(container_id, None)
         if record is not None:
+            self._notify(record)
             self.release_name(record.name, container_id)
             stack_ids = self._ids_by_stack.get(record.stack, set())
             stack_ids.discard(container_id)
@@ -155,3 +161,7 @@ class ContainerStore:
         """Delete a container's record. Idempotent."""
         self.hide(container_id)
         await self._records.apply([RecordChange("container", container_id, None)])
+
+    def _notify(self, record: ContainerRecord) -> None:
+        if record.mounts and not record.is_task:
+            self.on_mounting_change()

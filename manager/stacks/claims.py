@@ -37,7 +37,7 @@ from manager.orchestrator.claims.core.hazards import (
     iter_hazards,
     iter_old_node_hazards,
 )
-from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.orchestrator.claims.core.node_choice import (
     count_tasks,
     iter_nodes_with_capacity,
@@ -53,6 +53,7 @@ from manager.orchestrator.core.overlap import check_overlap, find_exclusive_sour
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
 from manager.state.queries.stacks import list_services
+from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.stacks import StackDefaults
@@ -137,8 +138,9 @@ def _iter_stack_hazards(
             yield Hazard(
                 Kind=HazardKind.DATA.value,
                 Object=f"stack {stack}",
-                Message="if an image declares a VOLUME that the file does not mount, the next task "
-                "starts with an empty one; only from then on does it carry over",
+                Message="its volumes get a home where their tasks run; but if an image declares a "
+                "VOLUME that the file does not mount, the next task starts with an empty one, and "
+                "only from then on does it carry over",
                 Remedy="look for such volumes with `docker inspect SERVICE.1`, and copy their data "
                 "out first: `docker cp SERVICE.1:PATH .`",
             )

@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.orchestrator.claims.core.consumers import build_consumer
 from manager.orchestrator.core.blocked_update import explain_no_capacity
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
@@ -18,6 +19,7 @@ from manager.orchestrator.core.overlap import (
     explain_conflict,
     explain_no_overlap,
     find_exclusive_source,
+    iter_exclusive_sources,
     receives_traffic,
     starts_first_by_default,
     with_safe_order,
@@ -30,16 +32,20 @@ from manager.stacks.core.exited_servers import has_exited_server, list_completed
 from manager.stacks.core.restores import find_awaited_dump, list_awaited_dumps
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
 from manager.state.core.transaction import Transaction
+from manager.state.objects.node import node_volume_id
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.node_status import get_node_name
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_state import is_active
+from skep.api.types.claims import describe_outside_writer
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import StackChange, StackDefaults, TaskForecast
+from skep.process.printable import sanitize_line
 
 _START_FIRST_HINT: Final = "`order: start-first` under `deploy.{config}`"
 _SHARED_WRITE_CAVEAT: Final = "only if two tasks may write there at once (never for a database)"
@@ -70,6 +76,8 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
     if changeset.defaults is StackDefaults.V0_3:  # newer defaults pin all data to a node
         kept = [s for s in list_services(tx, changeset.stack) if s.id not in changeset.pruned_ids]
         changeset.hazards += list_data_hazards(tx, kept, placed)
+    else:
+        changeset.errors += _iter_outside_writer_errors(changeset, placed)
     dumps = list_awaited_dumps(tx, changeset.created_ids, tx.now_ns)
     for service in services:
         name = service.spec.Name
@@ -81,6 +89,23 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
             tasks = "1 task" if count == 1 else f"{count} tasks"
             changeset.errors.append(f"service {name}: {tasks} would find no node: {reason}")
     return forecasts
+
+
+def _iter_outside_writer_errors(changeset: Changeset, placed: Sequence[Task]) -> Iterator[str]:
+    """Yield an error for each new task that would wait for a container outside the swarm."""
+    tx = changeset.tx
+    for task in placed:
+        service = tx.services.require(task.service_id)
+        consumer = build_consumer(service.spec, changeset.stack, has_auto_claims=True)
+        if consumer is None or not list_mounts(service.spec.TaskTemplate):
+            continue
+        for source in iter_exclusive_sources(tx, service, consumer.in_slot(task.slot)):
+            volume = tx.node_volumes.get(node_volume_id(task.node_id, source))
+            if volume is not None and volume.writer:
+                yield (
+                    f"service {service.spec.Name}: its task on {get_node_name(tx, task.node_id)} "
+                    f"needs {describe_outside_writer(source, sanitize_line(volume.writer))}"
+                )
 
 
 def list_downtime_hazards(

@@ -107,6 +107,9 @@ class FakeExecutor:
         )
         return container.name
 
+    async def wait_sole_writer(self, container_id: str, set_notice: Callable[[str], None]) -> None:
+        """Return at once: there are no containers outside the swarm."""
+
     async def start(self, container_id: str) -> None:
         """Count the start."""
         if self.start_error is not None:

@@ -109,4 +109,5 @@ def _to_stored(node_id: str, volume: ReportedVolume) -> NodeVolume:
         created_at=volume.CreatedAt,
         owner=volume.Owner,
         copy_of=volume.CopyOf,
+        writer=volume.Writer,
     )

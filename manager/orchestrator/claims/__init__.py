@@ -22,4 +22,6 @@ Invariants:
 - A claim outlives its tasks, its service and its node. Once it has volumes, only a user can
   release it.
 - The node refuses a task whose claimed volume is missing (agent/tasks/claimed_volumes.py).
+- The node keeps a sole writer apart from containers outside the swarm, by a label of the task
+  (engine/containers/exclusive_mounts.py).
 """

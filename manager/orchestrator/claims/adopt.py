@@ -19,7 +19,7 @@ from manager.orchestrator.claims.core.consumers import (
     list_slots,
     uses_claim,
 )
-from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.orchestrator.claims.operations import list_claims, move_claims
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
@@ -34,7 +34,7 @@ from manager.state.refs import resolve
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.claims import ClaimStatus
+from skep.api.types.claims import ClaimStatus, describe_data
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

@@ -10,6 +10,7 @@ all later changes to the service, including those made with `docker service upda
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from msgspec.structs import replace
@@ -25,7 +26,7 @@ from manager.orchestrator.claims.core.consumers import (
     needs_claim,
 )
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.orchestrator.core.defaults import DEFAULT_UPDATE, update_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
@@ -42,7 +43,7 @@ from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import DRAIN_ORDER
 from skep.api.labels.volume_use import get_volume_use
-from skep.api.types.claims import VolumeUse
+from skep.api.types.claims import VolumeUse, describe_data
 from skep.api.types.containers import Mount
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
@@ -178,18 +179,19 @@ def find_exclusive_source(state: State, service: Service) -> str:
 
 
 def _find_exclusive_mount(state: State, service: Service, consumer: VolumeConsumer) -> str:
-    if consumer.spec.Mode.Replicated is None:
-        return ""
-    slot = consumer.in_slot(1)
+    return next(iter_exclusive_sources(state, service, consumer.in_slot(1)), "")
+
+
+def iter_exclusive_sources(state: State, service: Service, slot: VolumeConsumer) -> Iterator[str]:
+    """Yield the volumes and bind mount sources of a slot that allow only one writer."""
+    if slot.spec.Mode.Replicated is None:
+        return
     for mount in slot.mounts:
         is_pinned = needs_claim(state, slot, mount) or find_mount_claims(state, slot, mount)
         if is_pinned and _is_exclusive(state, service, mount):
-            return mount.source
+            yield mount.source
     declared = {mount.source for mount in slot.mounts}
-    image_volumes = (
-        c.source for c in list_anonymous_claims(state, slot) if c.source not in declared
-    )
-    return next(image_volumes, "")
+    yield from (c.source for c in list_anonymous_claims(state, slot) if c.source not in declared)
 
 
 def _is_exclusive(state: State, service: Service, mount: DataMount) -> bool:

@@ -147,6 +147,7 @@ class NodeVolume(StoredObject, frozen=True, kw_only=True):
     """A named volume on one node. `storage` is a `VolumeStorage`; `owner` is its stack, if any.
 
     copy_of:  for a copy that a move or a restore has kept, the volume's name.
+    writer:   a long-lived container outside the swarm that can write to the volume.
     """
 
     node_id: str = ""
@@ -156,6 +157,7 @@ class NodeVolume(StoredObject, frozen=True, kw_only=True):
     created_at: str = ""
     owner: str = ""
     copy_of: str = ""
+    writer: str = ""
 
 
 class VolumeInventory(StoredObject, frozen=True, kw_only=True):

@@ -448,7 +448,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "VolumeOperationStatus": classify("ID Output Repository Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
     },
     "skep.api.types.node_volumes": {
-        "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf"),
+        "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf Writer"),
     },
     "skep.api.types.volume_listing": {
         "ListedCopy": classify("Name Node NodeID KeptAt"),

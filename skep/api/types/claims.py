@@ -19,6 +19,8 @@ CLAIMS_LABEL: Final = "internal.skep.claims"
 KEEPS_ANONYMOUS_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
 """Marks a task whose anonymous volumes carry over to the next task in its slot."""
 
+EXCLUSIVE_LABEL: Final = "internal.skep.exclusive-mounts"
+"""A label of a task and its container: the mount sources that allow one writer, with commas."""
 
 WARNING_HEADER: Final = "Skep-Warning"
 """The response header for warnings about moving or releasing a claim, as percent-encoded lines."""
@@ -78,3 +80,17 @@ def parse_claim_names(text: str) -> dict[str, str]:
     """Decode the value of `CLAIMS_LABEL` into a map from mount source to claim name."""
     pairs = (item.partition("=") for item in text.split(",") if item)
     return {source: name for name, _, source in pairs}
+
+
+def describe_data(source: str) -> str:
+    """Return `the volume NAME`, or `the folder PATH`."""
+    return f"the {'folder' if source.startswith('/') else 'volume'} {source}"
+
+
+def describe_outside_writer(source: str, container: str) -> str:
+    """Name data that a task waits for, the container that can write to it, and the remedy."""
+    return (
+        f"{describe_data(source)}, to which the container {container} outside the swarm can "
+        "write: remove that container with `docker compose down` (without -v), or with "
+        "`docker stop` and `docker rm`"
+    )

@@ -35,6 +35,8 @@ class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     CopyOf:  for a copy that a move or a restore has kept, the volume's name. `CreatedAt` is then
              the time at which it was set aside.
+    Writer:  a long-lived container outside the swarm that can write to the volume. Only reports to
+             the managers have it.
     """
 
     Name: str
@@ -43,6 +45,7 @@ class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
     CreatedAt: str = ""
     Owner: str = ""
     CopyOf: str = ""
+    Writer: str = ""
 
 
 class InventoryReport(Struct, frozen=True, kw_only=True):

@@ -17,7 +17,6 @@ from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot,
 from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
-from manager.orchestrator.claims.core.mounts import describe_data
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import backup_record_id
 from manager.state.objects.node import Node
@@ -27,6 +26,7 @@ from manager.state.queries.scopes import may_use_volume
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
+from skep.api.types.claims import describe_data
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.restores import RestorePlan, RestoreRequest
 from skep.process.times import SECOND_NS, from_api_time, to_api_time

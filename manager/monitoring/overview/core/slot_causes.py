@@ -78,8 +78,10 @@ def explain_unfilled_slot(
 
 def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> UnfilledSlotCause:
     newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
-    if is_refused_by_scheduler(newest):
-        waits_for_volume = newest.status.Err.startswith(WAITS_FOR_DATA)
+    waits_for_volume = newest.status.Err.startswith(WAITS_FOR_DATA)
+    # A starting task waits for its data while a container outside the swarm can write to it.
+    waits_on_node = waits_for_volume and newest.status.State is TaskState.STARTING
+    if is_refused_by_scheduler(newest) or waits_on_node:
         return UnfilledSlotCause("volume" if waits_for_volume else "no-node", newest.status.Err)
     if is_exited_server(view, service, newest):
         return _DEPENDENCY_EXITED

@@ -16,7 +16,7 @@ from manager.orchestrator.claims.core.consumers import (
 )
 from manager.orchestrator.claims.core.hazards import build_data_hazard, iter_hazards
 from manager.orchestrator.claims.core.labels import list_slot_volumes
-from manager.orchestrator.claims.core.mounts import DataKind, describe_data
+from manager.orchestrator.claims.core.mounts import DataKind
 from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies
 from manager.orchestrator.core.overlap import find_exclusive_source, has_several_replicas
 from manager.state.objects.service import Service
@@ -27,6 +27,7 @@ from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import STATEFUL, VOLUME_USE
+from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard
 from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL

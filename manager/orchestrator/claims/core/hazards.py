@@ -19,17 +19,13 @@ from manager.orchestrator.claims.core.consumers import (
     may_have_claims,
     needs_claim,
 )
-from manager.orchestrator.claims.core.mounts import (
-    DataKind,
-    DataMount,
-    describe_data,
-    list_data_mounts,
-)
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount, list_data_mounts
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
+from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 

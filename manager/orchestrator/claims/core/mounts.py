@@ -96,11 +96,6 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
     )
 
 
-def describe_data(source: str) -> str:
-    """Return `the volume NAME`, or `the folder PATH`."""
-    return f"the {'folder' if source.startswith('/') else 'volume'} {source}"
-
-
 def rewrite_claimed_mounts(task: Task) -> TaskSpec:
     """Return a task's spec with its mounts rewritten for the node, in a form that 0.3.0 supports.
 

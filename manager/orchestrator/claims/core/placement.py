@@ -23,7 +23,6 @@ from manager.orchestrator.claims.core.consumers import (
     list_task_claims,
     may_have_claims,
 )
-from manager.orchestrator.claims.core.mounts import describe_data
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.scheduler.core.place import NO_NODE
 from manager.state.objects.backup import backup_record_id
@@ -33,6 +32,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_down_but_serving, is_lost, is_up
 from manager.state.queries.targets import is_live_task, is_target
 from manager.state.queries.volume_operations import find_hold
+from skep.api.types.claims import describe_data
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 

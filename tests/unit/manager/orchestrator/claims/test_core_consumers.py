@@ -17,6 +17,7 @@ from manager.services.update import update_service
 from manager.state.queries.node_status import mark_paused
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.claims import EXCLUSIVE_LABEL
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.nodes import NodeState
 from skep.api.types.services import UpdateConfig
@@ -481,3 +482,32 @@ def test_homes_survive_a_new_leader(shop) -> None:
 
     assert shop.settle() is DEPLOYED
     assert len({*shop.homes.values(), *shop.list_nodes("web")}) == 1
+
+
+@pytest.mark.parametrize(
+    ("spec", "defaults", "is_guarded"),
+    [
+        (app("db", DATA), StackDefaults.V0_4, True),
+        (app("db", DATA), StackDefaults.V0_3, False),
+        (app("db", UPLOADS, count=2), StackDefaults.V0_4, False),
+        (app("db", volume("pg", use="shared")), StackDefaults.V0_4, False),
+        (app("db", volume("pg", ReadOnly=True)), StackDefaults.V0_4, False),
+    ],
+)
+def test_only_a_sole_writer_is_guarded_against_containers(shop, spec, defaults, is_guarded) -> None:
+    shop.report("w1", "pg", "uploads", Writer="shop-db-1")
+    errors = shop.plan(stack(spec), Defaults=defaults).Errors
+    shop.report("w1")
+    shop.deploy(stack(spec), Defaults=defaults)
+
+    labels = live_tasks(shop.view, shop.get("db"))[0].service_labels
+
+    assert any("the container shop-db-1 outside" in error for error in errors) == is_guarded
+    assert labels.get(EXCLUSIVE_LABEL) == ("pg" if is_guarded else None)
+
+
+def test_container_on_a_volume_does_not_block_a_deploy_of_other_services(shop) -> None:
+    shop.deploy(stack(app("db", DATA), app("web")))
+    shop.report(shop.homes["pg"], Writer="debug")
+
+    assert shop.deploy(stack(app("db", DATA), app("web", image="v2"))) is DEPLOYED
