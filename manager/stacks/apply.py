@@ -218,12 +218,17 @@ def _put_network(changeset: Changeset, spec: NetworkSpec) -> None:
         changeset.record("network", spec.Name, "create")
     elif not changeset.owns(network.spec.Labels):
         raise Conflict("a network outside the stack has this name: mark it as external")
-    elif fields := diff_values(
-        _strip_generated_fields(network.spec), _strip_generated_fields(spec)
-    ):
-        paths = ", ".join(field.Path for field in fields)
+    elif paths := ", ".join(_list_differing_paths(network.spec, spec)):
         warning = f"a network cannot change, and keeps its {paths}: give it a new name"
         changeset.warn("network", spec.Name, [warning])
+
+
+def _list_differing_paths(stored: NetworkSpec, declared: NetworkSpec) -> list[str]:
+    # Any subnet suits a file that names none, such as the subnet that `--load-swarm` has kept.
+    if not (declared.IPAMOptions and declared.IPAMOptions.Configs):
+        stored = replace(stored, IPAMOptions=None)
+    fields = diff_values(_strip_generated_fields(stored), _strip_generated_fields(declared))
+    return [field.Path for field in fields]
 
 
 def _strip_generated_fields(spec: NetworkSpec) -> NetworkSpec:
