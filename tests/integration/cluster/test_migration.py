@@ -317,7 +317,7 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(daemons):
     assert "secret unused cannot be read" in save_output
     wait_until(lambda: not docker.get("/containers/json?all=1"), "the old tasks' end")
 
-    address = {"swarm init": f"swarm init --advertise-addr {skep.address}"}
+    address = {'"$ADDRESS"': skep.address}
     first = run_example(docker, skep, example("take-over-docker.md", "load-swarm", address), code=1)
     skep.docker("secret", "create", "unused", "-", stdin=b"other")
     migrate(docker, skep, "--load-swarm", str(file))
