@@ -11,7 +11,9 @@ from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.value_types import MAX_PORT, integer, match, sequence, switch
 from skep.api.types.api_port import DEFAULT_API_PORT, normalize_server_name
 
-TLS_SETTINGS: Final = Topic("TLS port settings", "guides/use-a-laptop.md#open-the-tls-port", "skep.tls.")
+TLS_SETTINGS: Final = Topic(
+    "TLS port settings", "guides/use-a-laptop.md#open-the-tls-port", "skep.tls."
+)
 
 _MAX_NAMES: Final = 32
 _ANY_PORT: Final = integer(1, MAX_PORT, f"a port from 1 to {MAX_PORT}")
