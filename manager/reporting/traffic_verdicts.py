@@ -24,6 +24,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     started_ns:  the estimated time of the first affected request, on the store's clock.
     last_ns:     the time of the newest affected requests; a problem outlasts them for a while.
     recovered_ns:  the latest time since the start at which requests were fine; 0 if never.
+    relapsed_ns:  when affected requests last returned after such a time; 0 if never.
     message:     the current figures. It has no program output, and names no other service.
     task_id:     the task with the most affected requests; "" if they reached no task.
     slow_ms:     for `SLOW_RESPONSES`, the latency above which a response counts as slow.
@@ -38,6 +39,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     slow_ms: int = 0
     last_ns: int = 0
     recovered_ns: int = 0
+    relapsed_ns: int = 0
     has_grpc_errors: bool = False
 
 

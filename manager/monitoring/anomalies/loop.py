@@ -15,7 +15,13 @@ from manager.monitoring.anomalies.core.attribution import (
     is_restart,
 )
 from manager.monitoring.anomalies.core.bursts import Burst
-from manager.monitoring.anomalies.core.judge import ErrorJudge, LatencyJudge, Past, ServiceJudge
+from manager.monitoring.anomalies.core.judge import (
+    ErrorJudge,
+    LatencyJudge,
+    Past,
+    ServiceJudge,
+    estimate_relapse_s,
+)
 from manager.monitoring.anomalies.core.messages import describe_errors, describe_latency
 from manager.reporting.history import COARSE_STEP_S, FINE_STEP_S, sum_counters
 from manager.reporting.traffic_series import build_count, unpack_count
@@ -195,7 +201,9 @@ class AnomalyLoop:
 def _describe(
     judge: ErrorJudge | LatencyJudge, suspicion: _Suspicion, now_s: float
 ) -> TrafficProblem:
-    details = suspicion.started_s, suspicion.attribution.outlier, now_s
+    relapsed_s = estimate_relapse_s(suspicion.burst)
+    since_s = suspicion.started_s if relapsed_s is None else relapsed_s
+    details = since_s, suspicion.attribution.outlier, now_s
     if isinstance(judge, ErrorJudge):
         reason, level, slow_ms = ERROR_RATE, Level.ERROR, 0
         message = describe_errors(suspicion.burst, judge.baseline, *details)
@@ -209,6 +217,7 @@ def _describe(
         started_ns=suspicion.started_ns,
         last_ns=suspicion.to_store_ns(suspicion.burst.last_s),
         recovered_ns=0 if recovered_s is None else suspicion.to_store_ns(recovered_s),
+        relapsed_ns=0 if relapsed_s is None else suspicion.to_store_ns(relapsed_s),
         message=message,
         task_id=suspicion.attribution.task_id,
         slow_ms=slow_ms,

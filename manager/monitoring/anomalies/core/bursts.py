@@ -33,6 +33,7 @@ class Burst:
     is_replaced:    an update or a rollback has replaced the task with the most hits.
     reported_s:     when the burst became a problem.
     recovered_s:    the latest time at which requests had been fine for `CALM_S`.
+    relapsed_s:     the first report with too many hits after the last such recovery.
     """
 
     start_s: float
@@ -53,6 +54,7 @@ class Burst:
     is_replaced: bool = False
     reported_s: float | None = None
     recovered_s: float | None = None
+    relapsed_s: float | None = None
 
     @property
     def span_s(self) -> float:
@@ -71,6 +73,8 @@ class Burst:
         self.recent_trials = weight * self.recent_trials + self.calm_trials
         if now_s - self.last_s >= CALM_S:
             self.run_start_s = now_s
+        if self.recovered_s is not None and self.recovered_s > self.last_s:
+            self.relapsed_s = now_s
         self.longest_run_s = max(self.longest_run_s, now_s - self.run_start_s)
         self.hits += self.calm_hits
         self.trials += self.calm_trials

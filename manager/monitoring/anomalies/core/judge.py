@@ -177,3 +177,8 @@ class ServiceJudge:
         if judge.failing_since_s is not None and burst.start_s < self._created_s + _TAKEOVER_S:
             return judge.failing_since_s
         return burst.start_s - _REPORT_DELAY_S
+
+
+def estimate_relapse_s(burst: Burst) -> float | None:
+    """Return when hits returned after a burst's last recovery; None if they never have."""
+    return None if burst.relapsed_s is None else burst.relapsed_s - _REPORT_DELAY_S

@@ -23,17 +23,18 @@ from manager.reporting.finding import format_span
 from manager.stacks.core.history import find_origin_revision
 from manager.state.core.query import View
 from manager.state.objects.service import Service
-from manager.state.objects.task import Crash, CrashCause, Task
+from manager.state.objects.task import Crash, CrashCause, CrashCount, Task
 from manager.state.queries.revisions import revisions_of
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import OUT_OF_MEMORY, TaskSpec
-from skep.process.times import HOUR_NS
+from skep.process.times import HOUR_NS, MINUTE_NS
 
 _OOM_WARNING_NS: Final = HOUR_NS
 _REPLICAS_PER_CRASH: Final = 10
 _GAP_FACTOR: Final = 3
+_HEALTHY_RUN_NS: Final = MINUTE_NS
 
 
 def list_tasks_with_crashes(view: View, service: Service) -> list[Task]:
@@ -57,6 +58,16 @@ def check_crashes(reporter: ServiceReporter, tasks: Sequence[Task]) -> Iterator[
     ordered = sorted(crashes.values(), key=lambda pair: pair[0].time_ns)
     if finding := _report_kills(reporter, ordered) or _report_restarts(reporter, ordered):
         yield finding
+
+
+def estimate_onset_ns(crashes: CrashCount) -> int:
+    """Return when a slot's present crashes began.
+
+    A single long run separates them from earlier crashes. Several long runs are a slow loop.
+    """
+    relapses = [crash for crash in crashes.recent if crash.time_ns > crashes.first_ns]
+    was_healthy = len(relapses) == 1 and crashes.longest_run_ns >= _HEALTHY_RUN_NS
+    return relapses[0].time_ns if was_healthy else crashes.first_ns
 
 
 def describe_error(error: str, spec: TaskSpec) -> str:
@@ -87,7 +98,8 @@ def _report_slow_loop(reporter: ServiceReporter, tasks: Iterable[Task]) -> Findi
     )
     has_recovered = all(has_outlasted(task, crashes, now_ns) for task, crashes in loops)
     level = Level.WARNING if has_recovered else Level.ERROR
-    return reporter.report(level, "crash-loop", message, task_id=last.task_id, started_ns=first_ns)
+    onset_ns = min(estimate_onset_ns(crashes) for _, crashes in loops)
+    return reporter.report(level, "crash-loop", message, task_id=last.task_id, started_ns=onset_ns)
 
 
 def _report_kills(

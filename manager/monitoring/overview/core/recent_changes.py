@@ -22,7 +22,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_up
+from manager.state.queries.node_status import is_unreachable, is_up, may_get_traffic
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.secret_versions import T, get_kind_name, get_original_name, list_versions
 from manager.state.queries.stacks import list_revisions, list_services
@@ -62,13 +62,18 @@ _OTHER_SERVICE_HANDICAP_NS: Final = 3 * SECOND_NS
 
 
 class _Change(Struct, frozen=True):
-    """A change that concerns `service`. `deploy` is the stack's revision that made it, if any."""
+    """A change that concerns `service`.
+
+    deploy:      the stack's revision that made it, if any.
+    is_ongoing:  it is the loss of a node, and the service still lacks the task that ran there.
+    """
 
     kind: _Kind
     time_ns: int
     text: str
     service: Service
     deploy: StackRevision | None = None
+    is_ongoing: bool = False
 
 
 class RecentChanges:
@@ -99,8 +104,8 @@ class RecentChanges:
             for change in (self._list_in_stack(stack, get_owner(service)) if stack else ())
             if change.service.id != service.id and change.kind is not _CREATION
         ]
-        changes = [change for change in (*own, *others) if _fits(change, started_ns, window_ns)]
-        changes = [change for change in changes if not (is_local and change.kind is _NODE)]
+        changes = [change for change in (*own, *others) if not (is_local and change.kind is _NODE)]
+        changes = _select_candidates(changes, started_ns, window_ns)
 
         def rank(change: _Change) -> int:
             handicap_ns = 0 if change.service.id == service.id else _OTHER_SERVICE_HANDICAP_NS
@@ -108,8 +113,7 @@ class RecentChanges:
 
         if (best := max(changes, key=rank, default=None)) is None:
             return ""
-        age_ns = started_ns - best.time_ns
-        when = f"{format_span(age_ns)} earlier" if age_ns >= SECOND_NS else "at about the same time"
+        when = _describe_age(best, started_ns)
         return sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
 
     def _read_stack(self, stack: str, owner: str) -> list[_Change]:
@@ -130,19 +134,54 @@ class RecentChanges:
             yield _Change(_ROTATION, time_ns, text, service, deploy)
         if view.tasks.count(service=service.id) > _MAX_TASKS:
             return  # one node or task rarely matters to so large a service
-        for task in view.tasks.by(service=service.id):
+        tasks = view.tasks.by(service=service.id)
+        for task in tasks:
             if (node := view.nodes.get(task.node_id)) is not None:
                 for time_ns, event in _iter_node_events(node, task):
                     text = f"the {event} of node {node.display_name}, which ran {task.slot_name}"
-                    yield _Change(_NODE, time_ns, text, service)
+                    is_ongoing = event == "loss" and _is_still_missing(task, node, tasks)
+                    yield _Change(_NODE, time_ns, text, service, is_ongoing=is_ongoing)
             if service.job is None and _is_first_exit(task):
                 event = "a crash" if task.status.State is TaskState.FAILED else "an exit"
                 yield _Change(_EXIT, task.ended_ns, f"{event} of service {name}", service)
 
 
+def get_loss_ns(node: Node | None) -> int:
+    """Return since when a node has been down or unreachable; 0 if it is neither, or unknown."""
+    if node is None or (is_up(node) and not is_unreachable(node)):
+        return 0
+    return node.offline_since_ns or node.meta.updated_ns
+
+
+def _select_candidates(
+    changes: Sequence[_Change], started_ns: int, window_ns: int
+) -> list[_Change]:
+    """Return the changes that may explain a problem.
+
+    An ongoing loss rules out all older changes, whenever the problem began: undoing one of them
+    would not bring the node back.
+    """
+    fitting = [change for change in changes if _fits(change, started_ns, window_ns)]
+    losses = [change for change in changes if change.is_ongoing]
+    losses = [loss for loss in losses if _precedes(loss, started_ns)] or losses
+    lost_ns = max((loss.time_ns for loss in losses), default=0)
+    return [*losses, *(change for change in fitting if change.time_ns > lost_ns)]
+
+
+def _precedes(change: _Change, started_ns: int) -> bool:
+    return change.time_ns <= started_ns + change.kind.delay_s * SECOND_NS
+
+
 def _fits(change: _Change, started_ns: int, window_ns: int) -> bool:
     max_age_ns = change.kind.max_age_s * SECOND_NS or window_ns
-    return -change.kind.delay_s * SECOND_NS <= started_ns - change.time_ns <= max_age_ns
+    return _precedes(change, started_ns) and started_ns - change.time_ns <= max_age_ns
+
+
+def _describe_age(change: _Change, started_ns: int) -> str:
+    age_ns = started_ns - change.time_ns
+    if not _precedes(change, started_ns):
+        return f"though the problem began {format_span(-age_ns)} before that"
+    return f"{format_span(age_ns)} earlier" if age_ns >= SECOND_NS else "at about the same time"
 
 
 def _describe_change(change: _Change, others: Sequence[_Change], started_ns: int) -> str:
@@ -193,11 +232,20 @@ def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:
     """Yield the events of a node that have affected one of its tasks."""
     if task.status.Err.endswith(NODE_RESTARTED):
         yield task.ended_ns, "restart"
-    events = [] if is_up(node) else [(node.meta.updated_ns, "loss")]
+    events = [(loss_ns, "loss")] if (loss_ns := get_loss_ns(node)) else []
     events += [(node.drain.started_ns, "drain")] if node.drain else []
     for time_ns, event in events:
         if task.meta.created_ns <= time_ns and (not task.ended_ns or task.ended_ns >= time_ns):
             yield time_ns, event
+
+
+def _is_still_missing(task: Task, node: Node, tasks: Sequence[Task]) -> bool:
+    """Return whether a replica on a lost node is wanted, but neither serves nor was replaced."""
+    if not task.slot or task.job_iteration is not None or may_get_traffic(node):
+        return False
+    later = [t for t in tasks if t.slot == task.slot and t.meta.created_ns >= task.meta.created_ns]
+    is_wanted = any(t.desired_state <= TaskState.RUNNING for t in later)
+    return is_wanted and not any(t.running_ns for t in later if t is not task)
 
 
 def _is_first_exit(task: Task) -> bool:

@@ -35,7 +35,7 @@ def check_traffic(
             problem.message,
             _suggest_log_command(reporter.service.spec.Name, problem),
             task_id=problem.task_id,
-            started_ns=problem.started_ns,
+            started_ns=problem.relapsed_ns or problem.started_ns,
         )
 
 

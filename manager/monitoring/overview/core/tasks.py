@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core.crashes import (
     check_crashes,
+    estimate_onset_ns,
     list_tasks_with_crashes,
 )
 from manager.monitoring.overview.core.jobs import (
@@ -16,7 +17,7 @@ from manager.monitoring.overview.core.jobs import (
     check_scheduled_job,
     find_failed_runs,
 )
-from manager.monitoring.overview.core.recent_changes import WINDOW_NS
+from manager.monitoring.overview.core.recent_changes import WINDOW_NS, get_loss_ns
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.monitoring.overview.core.slot_causes import (
     DELAYED_START_NS,
@@ -162,7 +163,7 @@ def _check_slots(
     elif cause.reason == "slow-start" and wait_reason:
         cause = replace(cause, message=f"{SLOW_START_MESSAGE}: waits for {wait_reason}")
     counts = f"{running} of {desired} tasks run: " if service.job is None else ""
-    started_ns = min(map(_estimate_start_ns, unfilled), default=0)
+    started_ns = min((_estimate_start_ns(view, tasks) for tasks in unfilled), default=0)
     window_ns = WINDOW_NS
     if service.job is not None and (runs := find_failed_runs(view, service)) is not None:
         started_ns, window_ns = runs.started_ns, runs.window_ns
@@ -177,16 +178,23 @@ def _check_slots(
     )
 
 
-def _estimate_start_ns(tasks: list[Task]) -> int:
+def _estimate_start_ns(view: View, tasks: list[Task]) -> int:
     """Return when an unfilled slot began to fail, given its tasks, oldest first."""
     newest = tasks[-1]
+    # A task on a lost node does not end. Failures before its start belong to an earlier problem.
+    last_run = next((task for task in reversed(tasks) if task.running_ns), None)
+    if last_run is not None and not last_run.ended_ns:
+        if loss_ns := get_loss_ns(view.nodes.get(last_run.node_id)):
+            return loss_ns
+        if last_run is not newest:
+            tasks = tasks[tasks.index(last_run) :]
     ended = [task for task in tasks if task.ended_ns and task.spec == newest.spec]
     if not ended or not (newest.ended_ns or newest.attempt):
         return newest.meta.created_ns
     last = ended[-1]
     crashes = count_crashes(last, last.spec, last.ended_ns)
     is_crash = crashes is not None and crashes.task_id == last.id
-    return crashes.first_ns if crashes and is_crash else last.ended_ns
+    return estimate_onset_ns(crashes) if crashes and is_crash else last.ended_ns
 
 
 def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:

@@ -115,6 +115,17 @@ async def test_problem_that_relapses_has_the_time_until_which_requests_were_fine
     assert relapse.started_ns == first.started_ns
 
 
+async def test_message_does_not_count_the_time_before_a_recovery(leader):
+    await leader.serve(60)
+    await leader.serve(20, t1=count(25, 25))
+    await leader.serve(20)
+
+    (relapse,) = await leader.serve(10, t1=count(25, 25))
+
+    assert "have failed for 8 s" in relapse.message
+    assert relapse.relapsed_ns == NOW_NS + 102 * SECOND_NS
+
+
 async def test_slow_responses_name_the_limit_and_the_past(leader):
     await leader.serve(60)
 

@@ -5,17 +5,20 @@ from msgspec.structs import replace
 
 from manager.access.core.view import ScopedView
 from manager.monitoring.overview.core.recent_changes import RecentChanges
+from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
 from manager.state.objects.node import NodeDrain
 from manager.state.objects.secret import Secret, VersionRecord
 from manager.state.objects.service import Revision
 from manager.state.objects.stack import StackRevision
-from manager.state.queries.node_status import mark_down
+from manager.state.queries.node_status import mark_down, mark_unreachable
 from skep.api.types.container_spec import ContainerSpec, SecretReference
+from skep.api.types.overview import FindingLevel
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ReplicatedService, ServiceMode
 from skep.api.types.stacks import DeployState
-from skep.api.types.tasks import NODE_RESTARTED, TaskSpec
-from skep.process.times import SECOND_NS
+from skep.api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState, TaskStatus
+from skep.process.times import SECOND_NS, to_api_time
+from tests.fakes.small_cluster import worker_node
 
 SECRET = Secret(id="s", spec=SecretSpec(Name="password", Data=b"hunter22"), owner="shop")
 WEB = TaskSpec(ContainerSpec=ContainerSpec(Secrets=[SecretReference(SecretID="s")]))
@@ -145,3 +148,104 @@ async def test_deploy_that_was_rolled_back_before_the_problem_is_named_as_a_roll
     await shop.put(ended)
 
     assert describe(shop) == "the rollback of stack shop from revision 7, 12 s earlier"
+
+
+async def lose_database(shop, task_id="t2", **replacement):
+    """Lose a node that runs only the database. By default, the replacement finds no node."""
+    await shop.put(mark_down(worker_node(2)))
+    task = shop.view.tasks.require(task_id)
+    await shop.put(replace(task, node_id="w2", desired_state=TaskState.SHUTDOWN))
+    pending = TaskStatus(State=TaskState.PENDING, Err="no suitable node")
+    fields = replacement or {"node_id": "", "running_ns": 0, "status": pending}
+    await shop.start(shop.view.services.require("db"), attempt=task.attempt, **fields)
+
+
+LOSS = "the loss of node host-w2, which ran db.1"
+
+
+@pytest.mark.parametrize("is_replaced", [True, False])
+async def test_loss_of_a_task_is_not_dated_by_an_earlier_crash(shop, is_replaced):
+    await update(shop, "db")
+    shop.wait(25)
+    task = await shop.crash(shop.view.tasks.require("t2"))
+    shop.wait(180)
+    if is_replaced:
+        await lose_database(shop, task.id)
+    else:
+        await shop.put(mark_down(worker_node(2)))
+        await shop.put(replace(task, node_id="w2"))
+
+    (finding,) = shop.list_problems()
+
+    assert finding.After == f"{LOSS}, at about the same time"
+    assert finding.Since == to_api_time(shop.cluster.now_ns)
+
+
+@pytest.mark.parametrize("early_exits", [0, 3])
+async def test_crashes_are_not_dated_by_a_crash_before_a_healthy_run(shop, early_exits):
+    task = await shop.crash(shop.view.tasks.require("t1"))
+    shop.wait(180)
+    await rotate(shop)
+    shop.wait(5)
+    for _ in range(early_exits):
+        task = await shop.crash(task)
+    await shop.end(task, "exit (1)")
+
+    assert {finding.After for finding in shop.list_problems()} == {
+        "the rotation of secret password (version 2), 5 s earlier"
+    }
+
+
+async def test_failing_requests_are_dated_by_their_relapse(shop):
+    started_ns = shop.cluster.now_ns
+    shop.wait(100)
+    await rotate(shop)
+    shop.wait(5)
+    errors = TrafficProblem(
+        reason=ERROR_RATE,
+        level=FindingLevel.ERROR,
+        message="x",
+        started_ns=started_ns,
+        relapsed_ns=shop.cluster.now_ns,
+    )
+
+    (finding,) = shop.list_problems(traffic_problems={"web": [errors]})
+
+    assert finding.After == "the rotation of secret password (version 2), 5 s earlier"
+
+
+@pytest.mark.parametrize(
+    ("after_s", "when"),
+    [(-120, "though the problem began 2 min before that"), (600, "10 min earlier")],
+)
+async def test_node_that_still_holds_a_task_wins_over_an_older_change(shop, after_s, when):
+    await rotate(shop)
+    shop.wait(180)
+    await lose_database(shop)
+
+    assert describe(shop, after_s) == f"{LOSS}, {when}"
+
+
+async def test_later_loss_of_a_node_whose_task_was_replaced_hides_no_change(shop):
+    await rotate(shop)
+    shop.wait(180)
+    await lose_database(shop, node_id="w1")
+
+    assert describe(shop, -120) == "the rotation of secret password (version 2), 60 s earlier"
+
+
+async def test_change_after_the_loss_of_a_node_is_named(shop):
+    await lose_database(shop)
+    shop.wait(60)
+    await rotate(shop)
+
+    assert describe(shop) == "the rotation of secret password (version 2), 12 s earlier"
+
+
+@pytest.mark.parametrize("mark", [mark_down, mark_unreachable])
+async def test_loss_is_dated_by_the_time_at_which_the_node_went_offline(shop, mark):
+    node = replace(mark(shop.view.nodes.require("w1")), offline_since_ns=shop.cluster.now_ns)
+    shop.wait(8)
+    await shop.put(node)
+
+    assert describe(shop) == "the loss of node host-w1, which ran web.1, 20 s earlier"
