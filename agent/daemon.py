@@ -20,6 +20,7 @@ from starlette.types import ASGIApp
 from agent import swarm_wiring
 from agent.access.audit import NodeAudit
 from agent.access.audit_states import describe_object
+from agent.access.replica import AccessReplica
 from agent.access.targets import find_owner
 from agent.api_port.listener import PortListener
 from agent.core.swarm_status import ManagerPhase
@@ -33,6 +34,7 @@ from agent.startup.systemd import notify, notify_reloading, should_stop_containe
 from agent.swarm.address_watcher import watch_addresses
 from agent.swarm.resume import resume
 from engine.containers.restore import wait_for_autostart
+from engine.containers.scope_bridges import assign_bridges
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.info import publish_reload
@@ -118,6 +120,14 @@ def _get_remapped_root(settings: Settings) -> RemappedRoot | None:
     return RemappedRoot(settings.data_root, *settings.id_maps.root)
 
 
+async def _follow_policy(engine: Engine, access: AccessReplica) -> None:
+    """Give the engine the node's copy of the access policy, and its later changes."""
+    engine.containers.scopes.set_source(access)
+    # Mark the bridges of earlier releases by the stored policy, before a newer one arrives.
+    await assign_bridges(engine.containers)
+    access.on_policy_change.append(partial(assign_bridges, engine.containers))
+
+
 async def _serve(
     config: DaemonConfig, read_config: ConfigReader, listeners: list[Listener]
 ) -> None:
@@ -129,7 +139,7 @@ async def _serve(
     log_keeper = TaskLogKeeper(live_settings, SystemClock())
     engine = await start(live_settings, swarm.view, log_keeper)
     await swarm.load(engine.records)
-    engine.containers.scopes.set_source(swarm.access)
+    await _follow_policy(engine, swarm.access)
     audit = NodeAudit(
         config.settings, swarm.access, partial(find_owner, engine), partial(describe_object, engine)
     )

@@ -6,7 +6,7 @@ A document that this release cannot decode grants no rights.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 import msgspec
@@ -34,10 +34,14 @@ T = TypeVar("T")
 
 
 class AccessReplica:
-    """The daemon's `AccessSource`. It runs the `on_change` callbacks after each change."""
+    """The daemon's `AccessSource`. It runs the `on_change` callbacks after each change.
+
+    After a change of the policy, it also awaits `on_policy_change`, before the node confirms it.
+    """
 
     def __init__(self) -> None:
         self.on_change: list[Callable[[], None]] = []
+        self.on_policy_change: list[Callable[[], Awaitable[None]]] = []
         self._records: Records | None = None
         self._documents: dict[str, bytes] = {}
         self._unsaved_keys: set[str] = set()
@@ -95,6 +99,9 @@ class AccessReplica:
         if changed:
             self._set_documents(changed)
             self._unsaved_keys.update(changed)
+        if POLICY_KEY in changed:
+            for react in self.on_policy_change:
+                await react()
         if self._unsaved_keys:
             await self._save()
 

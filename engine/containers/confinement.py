@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
+from engine.containers.scope_bridges import BRIDGE_SUFFIX, assign_bridges
 from engine.core.containers.links import parse_links
 from engine.core.containers.names import is_random_name
 from engine.networks.connect import ensure_network_known
@@ -29,7 +30,6 @@ from skep.api.errors import PermissionDenied
 from skep.api.types.access import AccessScope
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
 
-_BRIDGE_SUFFIX = ".bridge"
 _COMPOSE_SERVICE_LABEL = "com.docker.compose.service"
 # Matches default hostnames, and the temporary name that Compose uses to recreate a container.
 _GENERATED_NAME = re.compile(r"buildkitsandbox|[0-9a-f]{12}(_[\w-]+)?")
@@ -41,7 +41,7 @@ def confine(env: ContainersEnv, record: ContainerRecord, scope: AccessScope) -> 
         return record
     host_config = record.host_config
     has_bridge = env.settings.current.bridge != NO_BRIDGE
-    bridge = scope.stacks[0] + _BRIDGE_SUFFIX if has_bridge else "none"
+    bridge = scope.stacks[0] + BRIDGE_SUFFIX if has_bridge else "none"
     links = [f"{target}:{alias}" for target, alias in parse_links(host_config)]
     endpoints = {}
     for name, settings in record.requested_endpoints.items():
@@ -73,6 +73,7 @@ async def resolve_networks(
     endpoints = {}
     for ref, settings in requested.items():
         await _create_missing_bridge(env, record, ref)
+        await assign_bridges(env)
         network = await fetch_network(env, record, ref)
         if (scopes := env.scopes.get_index()) is not None:
             check_endpoint(scopes, record, network, settings)
@@ -143,7 +144,7 @@ def drop_compose_alias(
 
 async def _create_missing_bridge(env: ContainersEnv, record: ContainerRecord, ref: str) -> None:
     """Create a scope's bridge on first use, or recreate it if it was pruned."""
-    stack, scopes = ref.removesuffix(_BRIDGE_SUFFIX), env.scopes.get_index()
+    stack, scopes = ref.removesuffix(BRIDGE_SUFFIX), env.scopes.get_index()
     if stack == ref or env.networks.store.find(ref) is not None:
         return
     if scopes is None or scopes.by_stack.get(stack) is scopes.by_stack.get(record.stack):

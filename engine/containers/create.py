@@ -15,6 +15,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.new_record import build_record
 from engine.containers.record import ContainerRecord
+from engine.containers.scope_bridges import assign_bridges
 from engine.containers.store import NameInUse
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
@@ -111,6 +112,7 @@ async def create(
             scope = None if scopes is None else scopes.by_stack.get(record.stack)
             record = replace(record, task_stack=task_stack, task_scope=scope.Name if scope else "")
         if admission is not UNRESTRICTED:
+            await assign_bridges(env)  # the containers of a bridge's former scope may have left it
             record = admission.adjust(replace(record, is_restricted=True))
             admission.check(record)
         warnings += await _prepare_bind_sources(env, record.mounts)

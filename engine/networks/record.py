@@ -78,6 +78,7 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     routed, unprotected, isolated, inhibit_ipv4:  see `NetworkOptions`.
     configuration:   the IPAM template of a config-only network.
     config_from:     the name of the config-only network that this network was created from.
+    access_scope:    the scope of the access policy whose default bridge this is; else "".
     is_instance:     whether this is the node-local instance of a non-overlay swarm network.
     is_remote:       whether `driver` names a plugin.
     ipam_driver:     an IPAM plugin (see `pools`), "null", or "" for the default IPAM driver.
@@ -112,6 +113,7 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     config_from: str = ""
     overlay: OverlayRecord | None = None
     owner: str = ""
+    access_scope: str = ""
     is_instance: bool = False
     is_remote: bool = False
     ipam_driver: str = ""

@@ -89,6 +89,12 @@ class NetworkStore:
         await self._records.apply([RecordChange("network", record.id, msgspec.json.encode(record))])
         self._index(record)
 
+    async def set_owner(self, record: NetworkRecord, owner: str, access_scope: str) -> None:
+        """Change a network's owner: at once in memory, then on disk. Its addresses stay in use."""
+        record = msgspec.structs.replace(record, owner=owner, access_scope=access_scope)
+        self._networks[record.id] = record
+        await self._records.apply([RecordChange("network", record.id, msgspec.json.encode(record))])
+
     async def drop(self, record: NetworkRecord) -> None:
         """Delete a network, if it exists."""
         self._networks.pop(record.id, None)

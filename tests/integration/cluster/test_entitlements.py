@@ -5,11 +5,12 @@ from __future__ import annotations
 import http.client
 import json
 import ssl
-from collections.abc import Iterable
-from contextlib import closing
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -235,6 +236,40 @@ def test_task_cannot_mount_another_scopes_volume(swarm: Cluster, teams: Teams) -
 
     wait_until(is_rejected, "the node to reject the task")
     teams.alice.docker("service", "rm", "web_reader")
+
+
+@contextmanager
+def lend_stack(manager: Host) -> Iterator[Callable[[], None]]:
+    """Add the stack `lent` to the scope web, and yield a function that hands it to shop."""
+    policy = msgspec.convert(manager.get("/cluster/access"), AccessPolicy)
+
+    def give_to(name: str) -> None:
+        scopes = [
+            replace(scope, Stacks=[*scope.stacks, "lent"]) if scope.Name == name else scope
+            for scope in policy.Scopes
+        ]
+        apply_policy(manager, replace(policy, Scopes=scopes))
+
+    give_to("web")
+    try:
+        yield lambda: give_to("shop")
+    finally:
+        apply_policy(manager, policy)
+
+
+def test_bridge_stays_with_its_scope_when_a_stack_leaves(swarm: Cluster, teams: Teams) -> None:
+    worker, alice, bob = swarm[2], teams.alice, teams.bob
+    worker.docker("network", "rm", "web.bridge", check=False)
+    with lend_stack(swarm[0]) as hand_over:
+        alice.docker("run", "--rm", "--name", "lent-first", "busybox", "true", host=worker)
+        alice.docker("run", "-d", "--name", "private", "busybox", "httpd", "-f", host=worker)
+
+        hand_over()
+
+        assert "web.bridge" not in bob.docker("network", "ls", host=worker).stdout
+        refuse(bob, "run", "--rm", "--network", "web.bridge", "busybox", "true", host=worker)
+        alice.docker("run", "--rm", "busybox", "nc", "-w", "1", "private", "80", host=worker)
+        alice.docker("rm", "-f", "private", host=worker)
 
 
 def test_worker_enforces_without_a_manager_also_after_a_restart(
