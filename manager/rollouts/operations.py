@@ -18,6 +18,7 @@ from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
 from manager.rollouts.core.release import check_release
+from manager.rollouts.core.waits import describe_with_wait
 from manager.rollouts.env import RolloutsEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -185,7 +186,7 @@ def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
         Service=service.spec.Name,
         Strategy=get_strategy_name(rollout),
         State=rollout.state,
-        Message=describe(rollout),
+        Message=describe_with_wait(view, service, rollout),
         Step=rollout.step + 1,
         Steps=[RolloutStep(Share=s.share, Hold=s.hold_ns) for s in rollout.steps],
         Share=rollout.share,

@@ -448,6 +448,11 @@ CORRECTIONS: Final = (
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
     _ungated(
+        "an update or a canary whose new task fits no node",
+        "is a change in progress",
+        "is the warning `update-waiting` of `skep status`, so `--strict` exits with 1",
+    ),
+    _ungated(
         "a scheduled job whose run takes far longer than usual, or is still going when "
         "the next is due",
         "is not reported",

@@ -20,6 +20,7 @@ from manager.orchestrator.core.reload_progress import (
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core.lifecycle import is_healthy
+from manager.rollouts.core.waits import describe_with_wait
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.state.core.query import View
 from manager.state.core.secret_references import references_any
@@ -27,7 +28,7 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
-from manager.state.queries.rollouts import active_rollout, describe, is_halted, stable_service
+from manager.state.queries.rollouts import active_rollout, is_halted, stable_service
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
@@ -84,7 +85,7 @@ def _compute_state(
     if rollout is not None and references_any(
         stable_service(view, service, rollout).spec.TaskTemplate, other_ids
     ):
-        return _get_rollout_state(rollout), describe(rollout)
+        return _get_rollout_state(rollout), describe_with_wait(view, service, rollout)
     if rollout is None and is_paused:
         return RotationState.HALTED, message
     ready_count = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)

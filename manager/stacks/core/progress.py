@@ -20,6 +20,7 @@ from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slo
 from manager.rollouts.core.crashes import judge_crashes
 from manager.rollouts.core.failures import died_with_node
 from manager.rollouts.core.release import has_new_tasks
+from manager.rollouts.core.waits import describe_with_wait
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.backups import iter_backup_progress
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavailable
@@ -35,7 +36,7 @@ from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.revisions import revisions_of
-from manager.state.queries.rollouts import active_rollout, describe, is_halted
+from manager.state.queries.rollouts import active_rollout, is_halted
 from manager.state.queries.targets import is_target
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
@@ -208,7 +209,8 @@ def _assess_service(
     if rollout is not None and not rollout.is_finished:
         # Label this as the service's revision, since the output also shows the stack's revision.
         revision_text = f"on revision {rollout.canary}"
-        message = describe(rollout).replace(revision_text, f"{revision_text} of the service", 1)
+        message = describe_with_wait(view, service, rollout)
+        message = message.replace(revision_text, f"{revision_text} of the service", 1)
         return replace(progress, state=_get_rollout_state(rollout), message=message)
     return _assess_tasks(view, revision, service, progress, now_ns)
 

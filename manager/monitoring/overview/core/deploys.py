@@ -11,6 +11,7 @@ from manager.orchestrator.core.blocked_update import (
 )
 from manager.orchestrator.core.updater import PAUSED_STATES, ROLLBACK_COMPLETED_MESSAGE
 from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
+from manager.rollouts.core.waits import describe_wait
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
@@ -29,7 +30,7 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
     subject, rollout = FindingSubject("service", name), view.rollouts.get(service.id)
     if rollout is not None and is_latest_update(service, rollout):
         if not rollout.is_finished:
-            yield _report_rollout(subject, rollout)
+            yield _report_rollout(view, service, rollout)
         elif rollout.state is RolloutState.ABORTED and is_recent(rollout.since_ns, now_ns):
             command = f"skep rollout status {name}"
             yield subject.report(Level.WARNING, "rollout-aborted", describe(rollout), command)
@@ -63,8 +64,12 @@ def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) ->
         yield subject.report(Level.WARNING, "update-rolled-back", message, command)
 
 
-def _report_rollout(subject: FindingSubject, rollout: Rollout) -> Finding:
-    message, name = f"rollout at {describe(rollout)}", subject.name
+def _report_rollout(view: View, service: Service, rollout: Rollout) -> Finding:
+    message, name = f"rollout at {describe(rollout)}", service.spec.Name
+    subject = FindingSubject("service", name)
+    if wait := describe_wait(view, service, rollout):
+        command = suggest_ps_command(service.spec)
+        return subject.report(Level.WARNING, "update-waiting", message + wait, command)
     if is_halted(rollout):
         return subject.report(Level.ERROR, "rollout-halted", message, f"skep rollout status {name}")
     if rollout.state is RolloutState.PAUSED:
