@@ -36,6 +36,7 @@ class DiagnosisEnv:
     manager_addresses:  host:port of the other managers.
     check_port:         raises SkepError unless host:port accepts a connection.
     session_error:      why the node has no session with the leader, or "" if it has one.
+    is_refused:         the managers refuse the node, as after its removal.
     """
 
     health: HealthMonitor
@@ -44,6 +45,7 @@ class DiagnosisEnv:
     manager_addresses: Sequence[str]
     check_port: Callable[[str], Awaitable[None]]
     session_error: str
+    is_refused: bool
 
 
 async def diagnose(env: DiagnosisEnv, *, should_probe_paths: bool) -> list[NodeProblem]:
@@ -58,6 +60,8 @@ async def diagnose(env: DiagnosisEnv, *, should_probe_paths: bool) -> list[NodeP
     if env.session_error:
         message = f"it has no session with the leader, and gets no changes: {env.session_error}"
         problems.append(NodeProblem(reason="no-session", message=message))
+    if env.is_refused:  # the other nodes shut it out, so no open port would repair its tunnels
+        return [*problems, *report.problems]
     return [
         *problems,
         *describe_broken_paths(report, env.address, env.health.hostnames),

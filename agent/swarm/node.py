@@ -122,6 +122,7 @@ class SwarmNode:
         self._membership_error = ""
         self._fatal_error = ""
         self._session_error = ""
+        self._is_refused = False
         self._status_deadline_s = 0.0
         self._announced_role: NodeRole | None = None
 
@@ -218,8 +219,11 @@ class SwarmNode:
             ],
             check_port=self._env.dispatchers.check_port,
             session_error=self._session_error if is_disconnected or not self._has_session else "",
+            is_refused=self._is_refused,
         )
         problems = await diagnose(env, should_probe_paths=should_probe_paths)
+        if env.is_refused:
+            return problems
         reported_ids = [path.node_id for path in self._env.health.build_report().broken_paths]
         return [*problems, *self._env.wireguard.list_unreachable_peers(reported_ids)]
 
@@ -494,6 +498,7 @@ class SwarmNode:
         self._env.set_cluster_mtu(message.link_mtu)
         self._env.wireguard.set_enabled(is_enabled=message.has_wireguard)
         self._has_session = True
+        self._is_refused = False
         self._membership_error = ""
         certificates = self._env.certificates
         if message.role not in {self._announced_role, certificates.role}:
@@ -510,7 +515,8 @@ class SwarmNode:
 
     def _on_session_lost(self, error: SkepError) -> None:
         self._session_error = error.message
-        self._membership_error = error.message if isinstance(error, RemovedFromSwarm) else ""
+        self._is_refused = isinstance(error, RemovedFromSwarm)
+        self._membership_error = error.message if self._is_refused else ""
         self._changed.notify()
 
     def _get_credentials(self) -> Credentials:

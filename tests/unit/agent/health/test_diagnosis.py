@@ -18,7 +18,7 @@ async def check_port(address):
         await asyncio.Event().wait()
 
 
-async def list_problems(health, *managers):
+async def list_problems(health, *managers, session_error="", is_refused=False):
     clock = FakeClock()
     env = DiagnosisEnv(
         health=health,
@@ -26,7 +26,8 @@ async def list_problems(health, *managers):
         address="10.0.0.1",
         manager_addresses=managers,
         check_port=check_port,
-        session_error="",
+        session_error=session_error,
+        is_refused=is_refused,
     )
     task = asyncio.create_task(diagnose(env, should_probe_paths=True))
     while not task.done():
@@ -58,6 +59,17 @@ async def test_tunnels_are_probed_before_they_are_reported():
     assert await list_problems(health) == [
         "path-blocked: this node (10.0.0.1) cannot reach node2 (10.0.0.2): the machines answer, "
         "but their tunnel does not: open UDP port 4789 in both directions"
+    ]
+
+
+async def test_removed_node_is_not_told_to_open_ports():
+    health = HealthMonitor(FakeClock(), lambda: 0.0)
+    health.set_path_source(lambda: [CLOSED], lambda: asyncio.sleep(0))
+
+    problems = await list_problems(health, session_error="removed", is_refused=True)
+
+    assert problems == [
+        "no-session: it has no session with the leader, and gets no changes: removed"
     ]
 
 
