@@ -127,7 +127,8 @@ class RemovedFromSwarm(Forbidden):
     def __init__(self, reason: str) -> None:
         super().__init__(
             f"the managers refuse this node ({reason}): if it was removed from the swarm, let it "
-            "leave (docker swarm leave --force), and join again"
+            "leave (`skep node rm USER@HOST` on your computer, or `docker swarm leave --force` on "
+            "this node), and join again"
         )
 
 

@@ -88,7 +88,8 @@ class NotAMember(Forbidden):
     def __init__(self, node_id: str) -> None:
         super().__init__(
             f"node {node_id} is not a member of this cluster any more: let it leave the swarm "
-            "(docker swarm leave --force) and join again"
+            "(`skep node rm USER@HOST` on your computer, or `docker swarm leave --force` on that "
+            "node) and join again"
         )
 
 

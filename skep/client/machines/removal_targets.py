@@ -13,7 +13,7 @@ from skep.api.types.nodes import Node, has_engine
 from skep.api.types.swarm import LocalNodeState, SwarmInfo
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.machines.connections import Connector
-from skep.client.machines.core.destination import Destination, parse_destination
+from skep.client.machines.core.destination import NO_DOCKER_HINT, Destination, parse_destination
 from skep.client.machines.core.record import EMPTY_RECORD, Departure
 from skep.client.machines.core.removal_state import MachineState, Target
 from skep.client.machines.local_data import read_local_data
@@ -136,7 +136,8 @@ class TargetFinder:
         if not any(root.encode() in roots for root in own_roots):
             raise Conflict(
                 f"{destination} is a node of another cluster: use that cluster's context. If that "
-                "cluster is gone, run `docker swarm leave --force` on the machine first"
+                "cluster is gone, first run `docker -H unix:///run/skep.sock swarm leave --force` "
+                f"on the machine; {NO_DOCKER_HINT}"
             )
 
     def _build_target(self, machine: Machine, state: MachineState, node: Node | None) -> Target:

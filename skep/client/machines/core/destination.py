@@ -19,6 +19,7 @@ _DESTINATION: Final = re.compile(
     re.ASCII | re.IGNORECASE,
 )
 _MAX_LENGTH: Final = 400
+NO_DOCKER_HINT: Final = 'if it lacks docker, see "Run docker" in docs/reference/machines.md'
 
 
 class Destination(Struct, frozen=True):
@@ -47,3 +48,8 @@ def parse_destination(text: str) -> Destination:
     if match is None or (port is not None and not 0 < port < 65536):
         raise InvalidArgument(f"{text[:100]!r} is no ssh destination: write [USER@]HOST[:PORT]")
     return Destination(match["bare"] or match["ipv6"] or match["host"], match["user"] or "", port)
+
+
+def format_removal_command(destination: str) -> str:
+    """Return `skep node rm` for a machine. A bare host name would stand for a node."""
+    return f"skep node rm {destination if '@' in destination else f'ssh://{destination}'}"

@@ -44,6 +44,7 @@ case "$*" in
     exec /usr/bin/skep --host unix:///run/skep.sock dial-stdio ;;
 esac
 echo "docker: not installed. Use skep here, or docker on another computer." >&2
+echo 'See "Run docker" in docs/reference/machines.md.' >&2
 exit 127
 """
 

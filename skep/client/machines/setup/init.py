@@ -16,6 +16,7 @@ from skep.client.api_port.settings import open_tls_port, set_labels
 from skep.client.api_port.summary import describe_login
 from skep.client.docker_config import get_config_dir
 from skep.client.login.contexts import LoginContext
+from skep.client.machines.core.destination import NO_DOCKER_HINT, format_removal_command
 from skep.client.machines.firewall import add_rules
 from skep.client.machines.locate import fetch_membership
 from skep.client.machines.machine import Machine
@@ -137,8 +138,9 @@ def _read_own_cluster(machine: Machine, host: Host) -> Cluster:
         )
     else:
         advice = (
-            "To end that and stop its tasks, run `skep node rm` on its cluster, or there: "
-            "docker -H unix:///run/skep.sock swarm leave --force"
+            f"To end that and stop its tasks, run `{format_removal_command(host.name)}` on this "
+            "computer, with that cluster's context. If the cluster is gone, run `docker -H "
+            f"unix:///run/skep.sock swarm leave --force` on the machine; {NO_DOCKER_HINT}"
         )
     raise Conflict(f"nothing was changed: {host.name} is already a node of a swarm. {advice}")
 

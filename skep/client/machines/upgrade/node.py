@@ -14,6 +14,7 @@ from skep.api.types.tasks import Task, TaskState
 from skep.api.versions import SKEP_COMPONENT
 from skep.client.connection.api_client import ErrorResponse, api_path
 from skep.client.machines.apt import run_detached
+from skep.client.machines.core.destination import NO_DOCKER_HINT
 from skep.client.machines.core.package import Build
 from skep.client.machines.facts import read_facts
 from skep.client.machines.machine import Machine, ScriptResult
@@ -118,7 +119,7 @@ def _identify(machine: Machine, node_id: str) -> Daemon | None:
     if node_id == daemon.swarm.NodeID or (is_reserved and not daemon.swarm.NodeID):
         return daemon
     if daemon.is_locked:
-        raise Conflict("its manager is locked: run `docker swarm unlock` there")
+        raise Conflict(f"its manager is locked: run `docker swarm unlock` there; {NO_DOCKER_HINT}")
     identity = f"the node {daemon.swarm.NodeID}" if daemon.swarm.NodeID else "in no swarm"
     raise Conflict(f"the machine at {machine.destination} is {identity}, and not this node")
 

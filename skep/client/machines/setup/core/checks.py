@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from skep.api.types.nodes import NodeRole
+from skep.client.machines.core.destination import format_removal_command
 from skep.client.machines.core.facts import Facts
 from skep.client.machines.core.package import SYSTEMS
 from skep.client.machines.setup.core.hosts import GATEWAY_PORTS, PEER_PORT, Cluster, Host
@@ -77,7 +78,8 @@ def _check_installation(cluster: Cluster, host: Host) -> Iterator[str]:
         if not cluster.has_stale_membership(host):
             yield (
                 "it is already a node of another swarm, or was removed from this one. To end that "
-                "and stop its tasks, run there: docker -H unix:///run/skep.sock swarm leave --force"
+                f"and stop its tasks, run `{format_removal_command(host.name)}` on this computer, "
+                "with the context of the cluster that it was in"
             )
         return
     if facts.has_swarm_state and not facts.is_daemon_running:

@@ -75,3 +75,15 @@ def test_only_an_interrupted_join_to_this_cluster_may_be_ended(joining, manager,
     problems = find_problems(make_cluster(), [host])
 
     assert ["another swarm" in problem for problem in problems] == [True] * is_refused
+
+
+@pytest.mark.parametrize(
+    ("name", "argument"), [("admin@node2", "admin@node2"), ("node2", "ssh://node2")]
+)
+def test_removed_machine_is_advised_a_command_that_needs_no_docker_there(name, argument):
+    host = replace(make_host(2, swarm=make_membership(2)), name=name)
+
+    [problem] = find_problems(make_cluster(), [host])
+
+    assert f"run `skep node rm {argument}` on this computer" in problem
+    assert "docker -H" not in problem
