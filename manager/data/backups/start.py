@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.data.backups.core.plan import build_backup
+from msgspec.structs import replace
+
+from manager.data.backups.core.plan import build_backup, list_live_copy_warnings
 from manager.data.core.locations import locate_data
 from manager.data.operations.core.machine import start_operation
 from manager.data.operations.queries import render_operation
@@ -43,7 +45,9 @@ async def back_up_volumes(env: ClusterEnv, request: BackupRequest) -> list[Volum
             location = locate_data(tx, name, env.rights)
             if env.rights is not UNRESTRICTED:  # before an error can name another scope's secret
                 env.rights.require("update", "claim", location.owner, name)
-            backup = build_backup(tx, find_backup_settings(tx, name), location, new_object_id())
+            settings = find_backup_settings(tx, name)
+            backup = build_backup(tx, settings, location, new_object_id())
+            backup = replace(backup, notes=list_live_copy_warnings(tx, settings, location))
             statuses.append(render_operation(tx, start_operation(tx, backup)))
         return statuses
 

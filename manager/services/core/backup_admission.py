@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.mounts import DataKind, list_data_mounts
 from manager.orchestrator.core.cron_schedule import parse_cron, parse_zone
 from manager.services.core.backup_settings import (
@@ -51,6 +51,10 @@ _DATABASE_IMAGE: Final = re.compile(
     r"elasticsearch|opensearch|cockroach)(?:[:@][^/]*)?$"
 )
 _DATABASE_PATH: Final = re.compile(r"/(?:var/lib/(?:postgresql|mysql)|data/db)(?:/|$)")
+LIVE_COPY_WARNING: Final = (
+    "a copy of a running database's files may be unusable: add the labels "
+    f"{BACKUP_DUMP} and {BACKUP_LOAD}, or {BACKUP_STOP}=true"
+)
 
 
 def check_backup_values(labels: Labels) -> None:
@@ -190,16 +194,12 @@ def _iter_errors(settings: BackupSettings) -> Iterator[str]:
 
 
 def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) -> Iterator[str]:
-    copies_live_files = not settings.stops and not settings.has_commands
     if (
-        copies_live_files
+        settings.copies_live_files
         and (settings.schedule or settings.is_on_deploy)
-        and any(map(_is_database, mounts))
+        and any(mount.is_written and _is_database(mount.spec, mount.target) for mount in mounts)
     ):
-        yield (
-            "a copy of a running database's files may be unusable: add the labels "
-            f"{BACKUP_DUMP} and {BACKUP_LOAD}, or {BACKUP_STOP}=true"
-        )
+        yield LIVE_COPY_WARNING
     if settings.has_commands and mounts[0].is_job:
         yield f"its backup commands need a running task, but {settings.service_name} is a job"
     rivals = [m for m in mounts if m.priority == mounts[0].priority]
@@ -210,7 +210,13 @@ def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) ->
         )
 
 
-def _is_database(mount: LabelledMount) -> bool:
-    return mount.is_written and bool(
-        _DATABASE_IMAGE.search(get_image(mount.spec)) or _DATABASE_PATH.match(mount.target)
+def is_database_of(slot: VolumeConsumer, volume: str) -> bool:
+    """Return whether a slot writes to a volume, and its image or the path suggests a database."""
+    return any(
+        mount.source == volume and mount.is_written and _is_database(slot.spec, mount.target)
+        for mount in slot.mounts
     )
+
+
+def _is_database(spec: ServiceSpec, target: str) -> bool:
+    return bool(_DATABASE_IMAGE.search(get_image(spec)) or _DATABASE_PATH.match(target))

@@ -112,6 +112,11 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
         """Whether a backup runs commands in a task."""
         return bool(self.dump or self.before or self.after)
 
+    @property
+    def copies_live_files(self) -> bool:
+        """Whether a backup copies the files while their services write to them."""
+        return not self.stops and not self.has_commands
+
 
 def find_backup_settings(state: State, volume: str) -> BackupSettings:
     """Return a volume's settings, which are the swarm's defaults if it has no labels."""

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.data.core.groups import find_group
 from manager.data.core.locations import DataLocation
 from manager.data.repositories.core.access import find_settings_repository
 from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_admission import LIVE_COPY_WARNING, is_database_of
 from manager.services.core.backup_settings import BackupSettings
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from manager.state.queries.node_status import get_node_name
@@ -54,6 +56,23 @@ def build_backup(
             after=settings.after,
         ),
     )
+
+
+def list_live_copy_warnings(
+    state: State, settings: BackupSettings, location: DataLocation
+) -> list[str]:
+    """Return a warning if a backup would copy the files of a running database."""
+    if not settings.copies_live_files:
+        return []
+    slots = find_group(state, location).slots
+    names = {slot.name for slot in slots if is_database_of(slot, location.name)}
+    is_running = any(
+        task.status.State == TaskState.RUNNING
+        for name in names
+        if (service := state.services.find(name=name))
+        for task in state.tasks.by(service=service.id)
+    )
+    return [f"warning: volume {location.name}: {LIVE_COPY_WARNING}"] if is_running else []
 
 
 def find_command_container(state: State, operation: VolumeOperation) -> str:

@@ -196,3 +196,22 @@ def test_secret_of_a_volumes_repository_can_be_neither_removed_nor_spoilt(shop):
     with pytest.raises(InvalidSpec, match="does not set RESTIC_PASSWORD"):
         shop.rotate("root", "shop_offsite", b"RESTIC_REPOSITORY=/mnt/backups")
     assert shop.back_up("pg").repository == "shop_offsite"
+
+
+@pytest.mark.parametrize(
+    ("target", "labels", "count", "is_warned"),
+    [
+        ("/var/lib/postgresql/data", {}, 1, True),
+        ("/var/lib/postgresql/data", {}, 0, False),
+        ("/var/lib/postgresql/data", DUMP, 1, False),
+        ("/var/lib/postgresql/data", {"stop": "true"}, 1, False),
+        ("/uploads", {}, 1, False),
+    ],
+)
+def test_copy_of_a_running_databases_files_gets_a_warning(shop, target, labels, count, is_warned):
+    for replicas in (1, count):
+        shop.deploy(stack(app("db", volume("pg", target, **labels), count=replicas)))
+
+    notes = shop.back_up("pg").notes
+
+    assert ["may be unusable" in note for note in notes] == [True] * is_warned
