@@ -12,6 +12,7 @@ from manager.data.restores.core.snapshots import StoredSnapshot, render_snapshot
 from manager.data.restores.core.volumes import build_new_claim
 from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_admission import is_database_of
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.restore import Restore, RestoredVolume
@@ -99,9 +100,16 @@ def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Itera
 
 
 def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) -> list[str]:
-    """Return the secrets of a volume's services that have changed since its snapshot."""
+    """Return the secrets of a volume's services that have changed since its snapshot.
+
+    A database stores the passwords of its clients, so the other services of its stack count too.
+    """
     time_ns = from_api_time(volume.snapshot.Time) if volume.snapshot else 0
-    containers = (slot.spec.TaskTemplate.ContainerSpec for slot in group.slots)
+    is_dump = volume.snapshot is not None and volume.snapshot.IsDump
+    stacks = {slot.stack for slot in group.slots if is_dump or is_database_of(slot, volume.name)}
+    clients = (service for stack in stacks if stack for service in state.services.by(owner=stack))
+    specs = [*(slot.spec for slot in group.slots), *(service.spec for service in clients)]
+    containers = (spec.TaskTemplate.ContainerSpec for spec in specs)
     references = (ref for container in containers if container for ref in container.Secrets)
     secrets = filter(None, (state.secrets.get(ref.SecretID) for ref in references))
     return sorted({get_original_name(s) for s in secrets if get_current_since_ns(s) > time_ns})

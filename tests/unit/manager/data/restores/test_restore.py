@@ -197,3 +197,14 @@ def test_second_restore_of_a_volume_is_refused(world, home) -> None:
 def test_bad_request_is_refused(world, home, fields, error, message) -> None:
     with pytest.raises(error, match=message):
         world.start_restore("shop_pg", **fields)
+
+
+@pytest.mark.parametrize(("target", "is_warned"), [("/var/lib/mysql", True), ("/uploads", False)])
+def test_newer_secret_of_a_databases_client_gets_a_warning(world, target, is_warned) -> None:
+    world.back_up("shop_pg")
+    world.call(create_object(world.env, SECRET, SecretSpec(Name="url", Data=b"new")))
+    world.run(app("db", volume("shop_pg", target)), app("web", secrets=("url",)))
+
+    warnings = world.start_restore("shop_pg", Replace=True, DryRun=True).Warnings
+
+    assert ["older than the secret url" in warning for warning in warnings] == [True] * is_warned
