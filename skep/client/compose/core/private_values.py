@@ -19,6 +19,11 @@ _TEXT_PATH: Final = re.compile(
 )
 # Matches Skep's own labels, which are public, except for the three rollout labels listed.
 _PUBLIC_LABEL_PATH: Final = re.compile(r"^Labels\.skep\.(?!rollout\.(notify|webhook|prometheus)$)")
+# Matches the backup labels of a volume, except for the commands.
+_PUBLIC_MOUNT_LABEL_PATH: Final = re.compile(
+    r"^TaskTemplate\.ContainerSpec\.Mounts\[.*\]\.VolumeOptions\.Labels\.skep\.backup\."
+    r"(schedule|timezone|keep|stop|on-deploy|repository)$"
+)
 _WORD: Final = re.compile(r"[^\W_]+")
 _JSON_ESCAPE: Final = re.compile(r"\\[nrtbf]")
 _MIN_SUBSTRING_LENGTH: Final = 4  # shorter values match only as whole words
@@ -52,7 +57,8 @@ def hide_values(changes: Sequence[StackChange], private: PrivateValues | None) -
 
 
 def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
-    if not _TEXT_PATH.search(change.Path) or _PUBLIC_LABEL_PATH.match(change.Path):
+    is_public = _PUBLIC_LABEL_PATH.match(change.Path) or _PUBLIC_MOUNT_LABEL_PATH.match(change.Path)
+    if is_public or not _TEXT_PATH.search(change.Path):
         return False
     if private is None:
         return True

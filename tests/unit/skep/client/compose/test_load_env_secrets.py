@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from skep.api.field_changes import diff_values
 from skep.api.types.stacks import FieldChange, StackChange
 from skep.client.compose.core.private_values import HIDDEN, hide_values
 from skep.client.compose.core.report import ComposeError
@@ -136,3 +137,14 @@ def test_values_of_files_of_variables_are_hidden(folder, path, old, new, is_hidd
 
     expected = (HIDDEN, new and HIDDEN) if is_hidden else (old, new)
     assert shown.Fields == [FieldChange(path, *expected)]
+
+
+@pytest.mark.parametrize(("label", "shown"), [("schedule", "@hourly"), ("dump", HIDDEN)])
+def test_rollback_shows_a_volumes_backup_labels_except_commands(label, shown):
+    mount = {"Target": "/data", "VolumeOptions": {"Labels": {f"skep.backup.{label}": "@hourly"}}}
+    old = {"TaskTemplate": {"ContainerSpec": {"Mounts": [mount]}}}
+    change = StackChange(Kind="service", Name="a", Action="update", Fields=diff_values(old, {}))
+
+    [result] = hide_values([change], None)
+
+    assert [field.Old for field in result.Fields if label in field.Path] == [shown]
