@@ -182,7 +182,8 @@ def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:
         if not args.with_registry_auth and find_registry_auth(args, image):
             return (
                 f"`docker login` has credentials for {image}, but only --with-registry-auth sends "
-                "them: without it, nodes may be unable to pull the image"
+                "them: without it, the tag is not resolved, and nodes can pull the image only with "
+                "the credentials of an earlier deploy"
             )
     return ""
 

@@ -103,15 +103,23 @@ def pin_images(
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
     if policy == "never":
         return stack, []
-    unchanged = _list_unchanged_services(api, stack) if policy == "changed" else set()
-    skipped = {*unchanged, *built}
+    unchanged = _list_unchanged_services(api, stack) if policy == "changed" else []
+    skipped = {*(spec.Name for spec in unchanged), *built}
     image_by_service = {s.Name: get_image(s) for s in stack.Services if s.Name not in skipped}
     lookups = lookup.inspect(image_by_service)
-    for image, remote in lookups.items():
-        if isinstance(remote, str):
-            print_warning(f"image {image} gets no new digest, so nodes may differ: {remote}")
-            if hint := get_hint(image):
-                print_warning(hint)
+    errors = {image: remote for image, remote in lookups.items() if isinstance(remote, str)}
+    deployed = _list_unchanged_services(api, stack) if errors else []
+    pinned = {spec.Name for spec in deployed if "@" in get_image(spec)}
+    unpinned_images = {image for name, image in image_by_service.items() if name not in pinned}
+    for image, error in errors.items():
+        effect = (
+            "nodes may differ"
+            if image in unpinned_images or "@" in image
+            else "a newer image with this tag is not deployed"
+        )
+        print_warning(f"image {image} gets no new digest, so {effect}: {error}")
+        if hint := get_hint(image):
+            print_warning(hint)
     services = [
         _pin(service, remote_image)
         if isinstance(
@@ -128,14 +136,16 @@ def pin_images(
     return replace(stack, Services=services), denied_services
 
 
-def _list_unchanged_services(api: ApiClient, stack: StackSpec) -> set[str]:
-    """Return the services whose image name is unchanged since their last deploy."""
+def _list_unchanged_services(api: ApiClient, stack: StackSpec) -> list[ServiceSpec]:
+    """Return the deployed services whose image name is unchanged since their last deploy."""
     filters = {"label": [f"{NAMESPACE_LABEL}={stack.Name}"]}
     deployed_services = api.get("/services", list[Service], query={"filters": filters})
-    images = {
-        service.Spec.Name: service.Spec.Labels.get(IMAGE_LABEL) for service in deployed_services
-    }
-    return {s.Name for s in stack.Services if images.get(s.Name) == s.Labels.get(IMAGE_LABEL, "")}
+    images = {s.Name: s.Labels.get(IMAGE_LABEL, "") for s in stack.Services}
+    return [
+        spec
+        for spec in (service.Spec for service in deployed_services)
+        if spec.Name in images and images[spec.Name] == spec.Labels.get(IMAGE_LABEL)
+    ]
 
 
 def _inspect_remote_image(api: ApiClient, image: str, auth: str) -> _RemoteImage | str:
