@@ -194,6 +194,12 @@ BACKUP_ADVICE: Final = BehaviorChange(
     "prints advice to the standard error, with the same exit code",
     level=CompatibilityLevel.V0_4,
 )
+TWO_MANAGERS_ADVICE: Final = BehaviorChange(
+    "`skep status`, in a cluster with two managers",
+    "says nothing",
+    "prints advice to the standard error, with the same exit code",
+    level=CompatibilityLevel.V0_4,
+)
 TOP_TRAFFIC: Final = BehaviorChange(
     "a table of `skep top` with an HTTP service or its tasks",
     "has only columns of resource usage",

@@ -14,7 +14,9 @@ from manager.orchestrator.drain.core.status import describe_drain
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.objects.node import IssuanceState
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_disconnected, is_paused, is_unreachable, is_up
+from skep.api.compatibility import TWO_MANAGERS_ADVICE
 from skep.api.raft_timing import (
     ELECTION_TICK_RANGE,
     ELECTION_TICK_S,
@@ -22,7 +24,7 @@ from skep.api.raft_timing import (
     clamp_ticks,
 )
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.overview import Finding
+from skep.api.types.overview import Finding, StatusAdvice
 from skep.api.types.overview import FindingLevel as Level
 from skep.pki.certificates import describe_weak_key, load_certificate
 from skep.pki.errors import BadCertificate
@@ -69,6 +71,21 @@ def check_quorum(
         yield _CLUSTER.report(Level.ERROR, "quorum-at-risk", message, command)
     elif unreachable:
         yield _CLUSTER.report(Level.WARNING, "manager-unreachable", summary, command)
+
+
+def advise_on_quorum(view: View, voters: Sequence[Voter]) -> list[StatusAdvice]:
+    """Return advice if there are two managers, unless `check_quorum` reports the loss of one."""
+    is_pair = [voter.is_reachable for voter in voters] == [True, True]
+    if not is_pair or is_change_disabled(view, TWO_MANAGERS_ADVICE):
+        return []
+    advice = StatusAdvice(
+        Reason="two-managers",
+        Names=sorted(voter.name for voter in voters),
+        Message="the cluster has two managers, and loses its quorum if either fails. Add or "
+        "promote a third",
+        Command="skep node ls",
+    )
+    return [advice]
 
 
 def check_learners(unreachable: Mapping[str, str]) -> Iterator[Finding]:

@@ -23,6 +23,7 @@ from manager.monitoring.alerts.core.outbox import check_deliveries
 from manager.monitoring.overview.core.cluster import (
     ManagerLink,
     Voter,
+    advise_on_quorum,
     check_learners,
     check_manager_links,
     check_nodes,
@@ -111,6 +112,9 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
     findings = list_findings(view, observed, now_ns)
     counts = {level: sum(finding.Level is level for finding in findings) for level in Level}
     problem_count = counts[Level.ERROR] + counts[Level.WARNING]
+    quorum_advice = (
+        advise_on_quorum(view, observed.voters) if observed.has_cluster_wide_access else []
+    )
     return Overview(
         IsStale=not observed.has_leader,
         Nodes=len(view.nodes),
@@ -119,7 +123,7 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         Problems=findings[:problem_count][:MAX_FINDINGS],
         Changes=findings[problem_count:][:MAX_FINDINGS],
         Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
-        Advice=list_advice(view),
+        Advice=[*quorum_advice, *list_advice(view)],
     )
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core.cluster import ManagerLink, check_manager_links
+from manager.monitoring.overview.core.cluster import ManagerLink, Voter, check_manager_links
+from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.state.core.transaction import Transaction
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.swarm import RaftConfig
 from tests.fakes.small_cluster import small_cluster
 
@@ -43,3 +45,20 @@ async def test_finding_lasts_until_the_link_heals_or_the_time_out_fits(
         findings = check_manager_links(cluster.store.view(), [ManagerLink("m1"), link])
 
         assert [(finding.Reason, finding.Command) for finding in findings] == expected
+
+
+@pytest.mark.parametrize(
+    ("count", "level", "advice"),
+    [(1, "0.4.0", []), (2, "0.4.0", ["two-managers"]), (3, "0.4.0", []), (2, "0.3.0", [])],
+)
+async def test_two_managers_get_advice_but_no_warning(shop, count, level, advice) -> None:
+    (cluster,) = shop.view.clusters
+    await shop.put(replace(cluster, compatibility_level=CompatibilityLevel(level)))
+    voters = [Voter(f"m{number}", is_reachable=True) for number in range(count)]
+    observed = Observations(
+        has_leader=True, voters=voters, gateway_reports={}, has_cluster_wide_access=True
+    )
+
+    overview = build_overview(shop.view, observed, shop.cluster.now_ns)
+
+    assert ([item.Reason for item in overview.Advice], overview.Problems) == (advice, [])
