@@ -19,6 +19,7 @@ from engine.access.entitlements import (
     list_required_entitlements,
 )
 from engine.access.names import is_foreign_label, reject_foreign_labels
+from engine.access.references import check_held_references
 from engine.containers.confinement import check_endpoint, confine, drop_compose_alias
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
@@ -120,6 +121,7 @@ class UserAdmission:
         rights.require_entitlements(
             other.stack, list_required_entitlements(self.env, other, other_scope)
         )
+        check_held_references(self.env, rights.scopes, other)
 
     def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
         rights, stack = self.rights, record.stack

@@ -16,6 +16,7 @@ from engine.access.admission import UserAdmission
 from engine.access.core.fields import EXEC_RULES, UPDATE_RULES
 from engine.access.entitlements import list_required_entitlements
 from engine.access.names import check_not_an_id, choose_new_owner
+from engine.access.references import check_held_references
 from engine.containers.confinement import check_endpoint, drop_compose_alias, fetch_network
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import get_instance
@@ -70,24 +71,25 @@ class ContainerGuard:
                 "`skep login --worker HOST` writes a context for it"
             )
 
-    def check_entitlements(self, container_id: str) -> None:
-        """Require the user to have every entitlement that the container uses."""
+    def check_entry(self, container_id: str) -> None:
+        """Require all entitlements of a container, and its scope's right to all that it holds."""
         record = self.env.store.get(container_id)
         requirements = list_required_entitlements(
             self.env, record, self.rights.get_scope(record.stack)
         )
         self.rights.require_entitlements(record.stack, requirements)
+        check_held_references(self.env, self.rights.scopes, record)
 
     def check_start(self, container_id: str) -> None:
         """Authorize starting or restarting a container."""
-        self.check_entitlements(container_id)
+        self.check_entry(container_id)
         record = self.env.store.get(container_id)
         if not record.state.is_running:
             self._check_node_and_quota(record.stack, "the start of a container")
 
     def check_update(self, container_id: str, request: ContainerUpdateRequest) -> None:
         """Check an update of resource limits, which quotas do not account for."""
-        self.check_entitlements(container_id)
+        self.check_entry(container_id)
         stack = self.env.store.get(container_id).stack
         self.rights.require_entitlements(stack, apply_rules(request, UPDATE_RULES))
         self._check_quota(stack, "the update of a container")
@@ -105,7 +107,7 @@ class ContainerGuard:
 
     def check_exec(self, container_id: str, request: ExecCreateRequest) -> None:
         """Authorize the creation of an exec instance."""
-        self.check_entitlements(container_id)
+        self.check_entry(container_id)
         stack = self.env.store.get(container_id).stack
         self.rights.require_entitlements(stack, apply_rules(request, EXEC_RULES))
 
@@ -119,7 +121,7 @@ class ContainerGuard:
         record = self.env.store.resolve(ref)
         self.rights.require("export", "container", record.stack, ref)
         self.rights.require("reveal", "container", record.stack, ref)
-        self.check_entitlements(record.id)
+        self.check_entry(record.id)
         return record.id
 
     def check_ps_arguments(self, arguments: str) -> None:
@@ -132,7 +134,7 @@ class ContainerGuard:
     ) -> tuple[str, NetworkConnectRequest]:
         """Authorize a network connect request; return the network id and the resolved request."""
         container = self._resolve_for_update(request.Container)
-        self.check_entitlements(container.id)
+        self.check_entry(container.id)
         network = await fetch_network(self.env, container, ref)
         settings = request.EndpointConfig or EndpointSettings()
         if scope := self.rights.get_scope(container.stack):

@@ -38,15 +38,22 @@ def list_required_entitlements(
     env: ContainersEnv, record: ContainerRecord, scope: AccessScope | None
 ) -> list[Requirement]:
     """Return the requirements of a container, and of containers whose namespaces it shares."""
-    requirements: list[Requirement] = []
+    return [
+        requirement
+        for container in iter_with_joined(env, record)
+        for requirement in _iter_direct_requirements(env, container, scope)
+    ]
+
+
+def iter_with_joined(env: ContainersEnv, record: ContainerRecord) -> Iterator[ContainerRecord]:
+    """Yield a container, and the containers whose namespaces it shares, directly or not."""
     seen, pending = {record.id}, [record]
     while pending:
         container = pending.pop()
-        requirements += _iter_direct_requirements(env, container, scope)
+        yield container
         for container_id in list_joined_ids(container) - seen:
             seen.add(container_id)
             pending += filter(None, [env.store.find(container_id)])
-    return requirements
 
 
 def list_joined_ids(record: ContainerRecord) -> set[str]:

@@ -40,7 +40,8 @@ _ENTITLEMENT_EXEMPT: Final = frozenset(
 )
 """Operations that are exempt from entitlement checks, as they give no access inside a container.
 
-For all others, the user must hold every entitlement that the container's configuration needs.
+For all others, the user must hold every entitlement that the container's configuration needs, and
+the container's scope must still be allowed its volumes and networks.
 """
 
 
@@ -76,7 +77,7 @@ async def _get_containers(request: Request) -> ContainersEnv:
         return env
     operation = get_operation(request.scope)
     if operation.path.startswith("/containers/{") and operation.name not in _ENTITLEMENT_EXEMPT:
-        ContainerGuard(env, rights).check_entitlements(request.path_params["ref"])
+        ContainerGuard(env, rights).check_entry(request.path_params["ref"])
     return restrict_containers(env, rights, _ACTION_OVERRIDES.get(operation.name, operation.action))
 
 

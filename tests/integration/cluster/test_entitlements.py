@@ -272,6 +272,24 @@ def test_bridge_stays_with_its_scope_when_a_stack_leaves(swarm: Cluster, teams: 
         alice.docker("rm", "-f", "private", host=worker)
 
 
+def test_container_with_a_volume_that_left_its_scope_cannot_be_entered(
+    swarm: Cluster, teams: Teams
+) -> None:
+    worker, alice = swarm[2], teams.alice
+    with lend_stack(swarm[0]) as hand_over:
+        alice.docker("volume", "create", "lent_v", host=worker)
+        alice.docker("run", "-d", "--name", "tools", "-v", "lent_v:/d", *SLEEP, host=worker)
+        alice.docker("exec", "tools", "touch", "/d/f", host=worker)
+
+        hand_over()
+
+        for command in ("exec tools cat /d/f", "cp tools:/d/f -", "restart tools"):
+            assert "'use volume' on lent_v" in refuse(alice, *command.split(), host=worker)
+        assert alice.request("POST", "/containers/tools/attach?stream=1", host=worker)[0] == 403
+        alice.docker("rm", "-f", "tools", host=worker)
+        teams.bob.docker("volume", "rm", "lent_v", host=worker)
+
+
 def test_worker_enforces_without_a_manager_also_after_a_restart(
     swarm: Cluster, teams: Teams
 ) -> None:

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from engine.access import admission, entitlements
+from engine.access import admission, entitlements, references
 from engine.access.core import fields
 from engine.containers import confinement
 from engine.containers.create import create
@@ -346,6 +346,8 @@ async def test_oracle_notices_a_removed_rule(monkeypatch, holder, rule):
             monkeypatch.setitem(holder, rule, HARMLESS)
         else:
             monkeypatch.setattr(holder, rule, _allow)
+        if (holder, rule) == (admission, "check_reference"):  # each start applies it again
+            monkeypatch.setattr(references, rule, _allow)
 
         with pytest.raises(AssertionError) as failure:
             await send_single_steps(world)

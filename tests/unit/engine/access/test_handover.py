@@ -80,3 +80,63 @@ async def test_bridge_of_a_renamed_scope_follows_only_with_all_its_containers(ap
     await assign_bridges(api.env)
 
     assert api.env.networks.store.get("web.bridge").stack == owner
+
+
+EXEC = {"Cmd": ["true"]}
+
+
+@pytest.mark.parametrize(
+    ("route", "body"),
+    [
+        ("POST /containers/tools/exec", EXEC),
+        ("POST /containers/tools/attach?stream=1&stdin=1", None),
+        ("GET /containers/tools/archive?path=/d", None),
+        ("PUT /containers/tools/archive?path=/d", None),
+        ("GET /containers/tools/export", None),
+        ("POST /containers/tools/port-forward?port=80", None),
+        ("POST /containers/tools/restart", None),
+        (
+            "POST /containers/create",
+            {"Image": "busybox", "HostConfig": {"PidMode": "container:tools"}},
+        ),
+    ],
+)
+@pytest.mark.parametrize("kind", ["volume", "network"])
+async def test_container_with_an_object_that_left_its_scope_cannot_be_entered(
+    api, kind, route, body
+):
+    await api.call("alice", f"POST /{kind}s/create", {"Name": "blog_x"})
+    host_config = {"Binds": ["blog_x:/d"]} if kind == "volume" else {"NetworkMode": "blog_x"}
+    await api.run("alice", "tools", HostConfig=host_config)
+
+    await set_stacks(api, ["web"], ["shop", "blog"])
+
+    assert f"'use {kind}' on blog_x" in await api.refuse("alice", route, body)
+    await api.call("alice", "DELETE /containers/tools?force=1")
+
+
+async def test_stopped_container_with_a_volume_that_left_its_scope_does_not_start(api):
+    await api.call("alice", "POST /volumes/create", {"Name": "blog_x"})
+    await api.create("alice", "tools", HostConfig={"Binds": ["blog_x:/d"]})
+
+    await set_stacks(api, ["web"], ["shop", "blog"])
+
+    assert "'use volume'" in await api.refuse("alice", "POST /containers/tools/start")
+
+
+async def test_container_that_left_its_scope_can_be_entered_once_it_is_off_the_old_bridge(api):
+    await api.run("alice", "blog-app")
+    await api.run("alice", "blog-sidecar", HostConfig={"NetworkMode": "container:blog-app"})
+    await set_stacks(api, ["web"], ["shop", "blog"])
+
+    for name in ("blog-app", "blog-sidecar"):
+        assert "web.bridge" in await api.refuse("bob", f"POST /containers/{name}/exec", EXEC)
+    await api.call("root", "POST /networks/web.bridge/disconnect", {"Container": "blog-app"})
+    await api.call("bob", "POST /containers/blog-app/exec", EXEC)
+
+
+async def test_administrators_container_outside_other_scopes_can_still_be_entered(api):
+    labels = {"com.docker.compose.project": "web"}
+    await api.run("root", "web-old", Labels=labels, HostConfig={"Binds": ["unlabelled:/d"]})
+
+    await api.call("alice", "POST /containers/web-old/exec", EXEC)
