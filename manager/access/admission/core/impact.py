@@ -18,6 +18,7 @@ from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.local_images import find_local_image
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.secret_versions import is_older_version
@@ -28,9 +29,11 @@ from skep.api.access.rights import Requirement, Rights
 from skep.api.access.roles import ADMIN, ALL
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import PermissionDenied
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import DEFAULT_DOMAIN
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.containers import VolumeOptions
+from skep.api.types.stack_builds import is_built_from
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 from skep.vault.core.sources import parse_source
@@ -51,17 +54,22 @@ def _iter_image_effects(view: View, old: AccessPolicy, new: AccessPolicy) -> Ite
         for service in list_services(view, scope):
             image = parse_image(service.spec)
             new_scope = new_scopes.by_stack.get(get_owner(service))
-            if (
-                (new_scope is None or new_scope.Name != scope.Name)
-                and image is not None
-                and image.domain == DEFAULT_DOMAIN
-                and not image.digest
-                and old_scopes.find_reserving_stack(image.familiar_name) in scope.stacks
+            if image is None or (new_scope is not None and new_scope.Name == scope.Name):
+                continue
+            name = image.familiar_name
+            cause = f"service {service.spec.Name} leaves the scope {scope.Name}: if that scope"
+            if image.digest:
+                is_built = is_built_from(BUILT_FROM.read(service.spec.Labels), image.digest)
+                if is_built or find_local_image(view, service, service.spec.TaskTemplate):
+                    yield (
+                        f"{cause} built {name} and no registry has it, nodes reject new tasks "
+                        "until the image is built and deployed again"
+                    )
+            elif (
+                image.domain == DEFAULT_DOMAIN
+                and old_scopes.find_reserving_stack(name) in scope.stacks
             ):
-                yield (
-                    f"service {service.spec.Name} leaves the scope {scope.Name}: if that scope "
-                    f"built {image.familiar_name}, new tasks look for it on Docker Hub instead"
-                )
+                yield f"{cause} built {name}, new tasks look for it on Docker Hub instead"
 
 
 def _iter_effects(view: View, policy: AccessPolicy) -> Iterator[str]:

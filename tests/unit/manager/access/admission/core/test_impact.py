@@ -5,7 +5,9 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.impact import list_impact
 from manager.access.policy import apply_policy, remove_policy
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.access import AccessPolicy, Entitlement, Grant, Quota
+from skep.api.types.stack_builds import format_built_from
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
     BLOG,
@@ -107,3 +109,17 @@ def test_service_that_leaves_its_scope_loses_the_scopes_image_names(teams):
     assert list_impact(teams.view, build_policy(Stacks=["shop"])) == []
     assert list_impact(teams.view, build_policy(Name="store")) == expected
     assert teams.call(remove_policy(teams.env)).Warnings[:1] == expected
+
+
+@pytest.mark.parametrize("name", ["shop-web", "storefront", "registry.example.com/web"])
+def test_service_that_leaves_its_scope_loses_the_image_that_a_deploy_built(teams, name):
+    digest = "sha256:" + "a" * 64
+    built = labels({BUILT_FROM.name: format_built_from("b" * 64, digest)})
+    teams.create("alice", "shop_web", container(Image=f"{name}@{digest}"), built)
+    teams.create("alice", "shop_cache", container(Image=f"redis@{digest}"))
+
+    assert list_impact(teams.view, build_policy(Stacks=["shop"])) == []
+    assert list_impact(teams.view, build_policy(Name="store")) == [
+        f"service shop_web leaves the scope shop: if that scope built {name} and no registry has "
+        "it, nodes reject new tasks until the image is built and deployed again"
+    ]
