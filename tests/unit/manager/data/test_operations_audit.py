@@ -11,6 +11,7 @@ from skep.api.types.nodes import NodeState
 from skep.process.clock import SystemClock
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
+from tests.support.waiting import until
 from tests.unit.manager.access.test_store_audited_store import POLICY, build_service
 from tests.unit.manager.data.listing.test_routes import Swarm
 
@@ -41,6 +42,7 @@ def audit(swarm, tmp_path):
     async def send(user, method, target, body=None, fields=("Object", "Stack", "Result")):
         before = read()
         await swarm.app.send(user, method, target, body)
+        await until(lambda: read() - before, "a record")  # a response does not wait for a slow disk
         records = map(json.loads, read() - before)
         return sorted(tuple(record[field] for field in fields) for record in records)
 
