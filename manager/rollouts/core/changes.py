@@ -64,7 +64,8 @@ def record_service_change(
             supersede_rollout(tx, after, rollout)
         return
     revisions = revisions_of(tx, after.id)
-    if not revisions or (old_revisions and revisions[-1].number == old_revisions[-1].number):
+    # A service of release 0.1.0 has no revisions, so its first one describes the old spec.
+    if len(revisions) < 2 or (old_revisions and revisions[-1].number == old_revisions[-1].number):
         if rollout is not None:  # no new revision: the rollout continues
             _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
         return
