@@ -101,6 +101,12 @@ class _Backup:
         local_images = [*self._view.local_images]
         state = await self._seal(codec)
         problems = [*needs.unpinned]
+        for name, is_current in needs.stranded.items():
+            problem = f"{name} (no node has it in the service's present scope"
+            if is_current:
+                problems.append(f"{problem}: build and deploy it again)")
+            else:
+                await self._run.add_note(f"a rollback's image is not in the backup: {problem})")
         for image in local_images:
             problems += await self._write_image(image, needs)
         keys = {part.Key for image in local_images for part in split_platforms(image)}

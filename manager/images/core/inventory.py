@@ -115,6 +115,10 @@ class ImageInventory:
             if _is_visible(held.image, namespaces):
                 yield held
 
+    def list_in_all_namespaces(self, repository: str, digest: str) -> list[ReportedImage]:
+        """Return the reports of an image, whichever scopes may use it."""
+        return [held.image for held in self._by_name.get((repository, digest), ())]
+
     def resolve(
         self, repository: str, tag_or_digest: str, namespaces: Collection[str] | None
     ) -> NodeImage | None:

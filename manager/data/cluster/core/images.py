@@ -11,8 +11,10 @@ from manager.state.core.query import View
 from manager.state.objects.image import LocalImage, local_image_id
 from manager.state.queries.local_images import is_reachable
 from manager.state.queries.scopes import get_image_namespace
-from skep.api.references import InvalidReference, parse_normalized
+from skep.api.labels.table.services import BUILT_FROM
+from skep.api.references import DEFAULT_DOMAIN, InvalidReference, parse_normalized
 from skep.api.types.nodes import NodeRole
+from skep.api.types.stack_builds import is_built_from
 
 
 class ImageNeeds:
@@ -20,11 +22,14 @@ class ImageNeeds:
 
     is_settled:  the state has a record of each needed local image. A new one gets it in a moment.
     unpinned:    a problem for each service that names a local image without a digest.
+    stranded:    the local images that their services cannot use, as after the rename of a scope.
+                 The value says whether the service runs the image; otherwise a rollback needs it.
     """
 
     def __init__(self, view: View, inventory: ImageInventory) -> None:
         self.is_settled = True
         self.unpinned: list[str] = []
+        self.stranded: dict[str, bool] = {}
         self._view = view
         self._inventory = inventory
         self._current_ids: set[str] = set()
@@ -62,6 +67,23 @@ class ImageNeeds:
                 id=id_, repository=grant.Repository, digest=grant.Digest, namespace=namespace
             )
             self.is_settled &= not list_reports(view, self._inventory, image)
+            if self._is_stranded(image, named.service):
+                name = f"{image.display_name} of {named.service}"
+                self.stranded[name] = self.stranded.get(name, False) or named.is_current
+
+    def _is_stranded(self, image: LocalImage, service_name: str) -> bool:
+        """Return whether an image is in no registry, and on no node in its namespace."""
+        reports = self._inventory.list_in_all_namespaces(image.repository, image.digest)
+        if reports:
+            is_local = all(report.is_local for report in reports)
+            return is_local and not list_reports(self._view, self._inventory, image)
+        # Its node may be down or gone. Users cannot push a build to Docker Hub's library.
+        service = self._view.services.find(name=service_name)
+        return (
+            service is not None
+            and image.repository.startswith(f"{DEFAULT_DOMAIN}/library/")
+            and is_built_from(BUILT_FROM.read(service.spec.Labels), image.digest)
+        )
 
     def _is_local_name(self, name: str, namespace: str) -> bool:
         try:

@@ -10,11 +10,14 @@ from manager.state.core.snapshot import decode_snapshot
 from manager.state.objects.backup import CLUSTER_STATE
 from manager.swarm.backup_file import AesGcmBackupCodec
 from skep.api.errors import InvalidArgument
+from skep.api.labels.table.services import BUILT_FROM
+from skep.api.types.cluster_images import ImageReport, ReportedImage
+from skep.api.types.stack_builds import format_built_from
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import BackUpImage, BackUpState
 from tests.stateful.specs import KINDS, with_container
-from tests.unit.manager.data.cluster.world import KEY
+from tests.unit.manager.data.cluster.world import APP, KEY
 
 
 def run_image(shop, image):
@@ -93,6 +96,64 @@ def test_backup_fails_for_a_local_image_without_a_digest(shop):
 
     assert "lacks an image: app:a of web, which has no digest" in operation.message
     assert "`docker service update --image app:a web`" in operation.message
+
+
+def report_in_former_scope(shop, tag):
+    """Report an image in the namespace of a scope that no stack is in; return its pinned name."""
+    digest = f"sha256:{'a' * 64}"
+    image = ReportedImage(Repository=APP, Tag=tag, Digest=digest, Namespace="blue")
+    shop.tracker.inventory.apply("w2", ImageReport(SessionID="", Added=[image]))
+    return f"app:a@{digest}"
+
+
+def test_backup_fails_for_an_image_that_stayed_with_a_former_scope(shop):
+    run_image(shop, report_in_former_scope(shop, "a"))
+
+    operation = shop.back_up_cluster()
+
+    assert operation.phase is Phase.FAILED
+    assert "lacks an image: app@aaaaaaaaaaaa of web (no node has it" in operation.message
+    assert [state.IsComplete for state in shop.restic.states] == [False]
+
+
+def test_backup_fails_for_a_built_image_that_no_node_reports(shop):
+    digest = f"sha256:{'a' * 64}"
+    run_image(shop, f"app:a@{digest}")
+
+    def mark_as_built(tx):
+        service = tx.services.find(name="web")
+        labels = {BUILT_FROM.name: format_built_from("b" * 16, digest)}
+        spec = msgspec.structs.replace(service.spec, Labels=labels)
+        tx.services.update(msgspec.structs.replace(service, spec=spec))
+
+    shop.write(mark_as_built)
+
+    assert "lacks an image: app@aaaaaaaaaaaa of web" in shop.back_up_cluster().message
+
+
+def test_image_of_a_former_scope_is_not_needed_if_a_registry_has_it(shop):
+    report_in_former_scope(shop, "")
+    run_image(shop, report_in_former_scope(shop, "a"))
+
+    assert shop.back_up_cluster().phase is Phase.COMPLETED
+
+
+def test_rollback_image_that_stayed_with_a_former_scope_is_only_noted(shop):
+    run_image(shop, report_in_former_scope(shop, "a"))
+
+    def update(tx):
+        service = tx.services.find(name="web")
+        spec = with_container(service.spec, Image="nginx")
+        tx.services.update(msgspec.structs.replace(service, spec=spec, previous_spec=service.spec))
+
+    shop.write(update)
+    operation = shop.back_up_cluster()
+
+    assert operation.phase is Phase.COMPLETED
+    assert operation.notes == [
+        "a rollback's image is not in the backup: app@aaaaaaaaaaaa of web (no node has it in "
+        "the service's present scope)"
+    ]
 
 
 def test_lost_image_that_no_service_runs_is_only_noted(shop):
