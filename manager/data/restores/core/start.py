@@ -93,8 +93,9 @@ def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Itera
                 "new database gets the users and passwords that this service would give it"
             )
         if volume.snapshot and (names := _list_newer_secrets(tx, volume, group)):
+            noun = "secret" if len(names) == 1 else "secrets"
             yield (
-                f"the snapshot of {volume.name} is older than the secret {', '.join(names)}: if "
+                f"the snapshot of {volume.name} is older than the {noun} {', '.join(names)}: if "
                 "the data stores that password, set it there again after the restore"
             )
 
