@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-peers bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools docs reference
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-peers bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -44,6 +44,9 @@ environment:
 
 dashboard-tools:
 	@packaging/dashboard_tools.sh
+
+site-tools: environment
+	@packaging/site_tools.sh
 
 test-environment:
 	@packaging/test_environment.sh
@@ -89,7 +92,7 @@ test-vm: environment ## run kernel-dependent tests in a virtual machine with Deb
 	@packaging/system_packages.sh test
 	@packaging/vm_tests.sh $(if $(filter-out tests,$(TESTS)),$(TESTS))
 
-lint: environment dashboard-tools ## ruff, mypy --strict, layers, tsc, biome, fresh generated files, the site
+lint: environment dashboard-tools site-tools ## ruff, mypy --strict, layers, tsc, biome, fresh generated files, the site
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
@@ -116,7 +119,7 @@ dashboard: environment dashboard-tools ## build skep/dashboard/static from skep/
 reference: environment ## generate the manual's reference pages and the man page from the source
 	PYTHONPATH=packaging $(BIN)/python -m reference
 
-docs: environment ## build the manual as a site with search; open build/site/index.html
+docs: site-tools ## build the manual as a site with search; open build/site/index.html
 	$(BUILD_SITE)
 
 protos: environment ## generate the protobuf message classes

@@ -2,6 +2,7 @@
 site_name: Skep
 site_dir: build/site
 hooks:
+  - packaging/site_hooks/offline_search.py
   - packaging/site_hooks/source_links.py
 
 theme:
@@ -29,7 +30,7 @@ extra_css:
   - assets/stylesheets/skep.css
 extra:
   generator: false
-  # Without this copy, the plugin `offline` would load the script from unpkg.com.
+  # Without this entry, the plugin `offline` would load the script from unpkg.com.
   polyfills:
     - assets/javascripts/iframe-worker.js
 
