@@ -83,16 +83,10 @@ class TaskCredentials:
         task_entry = self._task_entries.get(task_id)
         return status if task_entry is None else task_entry.notices.annotate(status)
 
-    def set_pull_notice(self, task_id: str, text: str) -> None:
-        """Report in a task's status why its image pull is stalled. Empty text clears the notice."""
+    def set_notice(self, task_id: str, event: str, text: str) -> None:
+        """Report in a task's status why it waits, and log `event`. Empty text clears the notice."""
         if text or task_id in self._task_entries:
-            self._ensure_task_entry(task_id).notices.set_problem("pull", text, "task.pull_hangs")
-
-    def set_writer_notice(self, task_id: str, text: str) -> None:
-        """Report in a task's status which container has its data. Empty text clears the notice."""
-        if text or task_id in self._task_entries:
-            notices = self._ensure_task_entry(task_id).notices
-            notices.set_problem("writer", text, "task.waits_for_writer")
+            self._ensure_task_entry(task_id).notices.set_problem(event, text, event)
 
     async def resolve(
         self, task: AssignedTask, node: TemplateNodeInfo, assigned: Mapping[str, AssignedSecret]

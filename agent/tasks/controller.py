@@ -128,7 +128,7 @@ class TaskController:
             self._task.RegistryAuth,
             container.owner,
             container.confinement,
-            partial(self._env.credentials.set_pull_notice, self._task.ID),
+            partial(self._env.credentials.set_notice, self._task.ID, "task.pull_hangs"),
         )
         container = with_image_volumes(self._env.executor, self._task, container)
         await check_claimed_volumes(self._env.executor, self._task, container)
@@ -152,7 +152,9 @@ class TaskController:
             await self._rewrite_files()
         await self._reopen_socket(container_id)
         if not self._env.executor.inspect(container_id).pid:
-            set_notice = partial(self._env.credentials.set_writer_notice, self._task.ID)
+            set_notice = partial(
+                self._env.credentials.set_notice, self._task.ID, "task.waits_for_writer"
+            )
             await self._env.executor.wait_sole_writer(container_id, set_notice)
             if self._volumes is not None:  # the node may have restarted since `prepare`
                 await self._volumes.acquire(self._task, self._env.build_container(self._task))
