@@ -18,7 +18,7 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay, ManagerAttachments
-from agent.adapters.host_firewall import check_host_firewall, check_port_conflicts
+from agent.adapters.host_firewall import check_host_firewall
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.overlay_journal import OverlayJournal
@@ -39,6 +39,7 @@ from agent.data.restic.hooks import recover_hooks
 from agent.data.runner import StepRunner
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
+from agent.health.ports import check_port_conflicts
 from agent.health.task_resources import TaskResourceMonitor
 from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
 from agent.images.cleanup.collector import ImageCollector

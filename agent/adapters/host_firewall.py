@@ -1,4 +1,4 @@
-"""Report third-party nftables rules and programs on the host that interfere with Skep's ports."""
+"""Report third-party nftables rules on the host that interfere with Skep's ports."""
 
 from __future__ import annotations
 
@@ -14,8 +14,6 @@ from agent.core.port_drops import PortFlow, find_dropped_flows, select_foreign_c
 from engine.adapters.network.nft_context import FirewallFailed, NftContext
 from engine.core.networks.nft_batch import parse_target
 from engine.core.overlay.mesh import Port
-from engine.overlay.env import OverlayEnv
-from engine.overlay.ingress import retry_reservations
 from engine.overlay.state import OverlayState
 from skep.api.addresses import get_ip_version
 from skep.api.errors import SkepError
@@ -29,20 +27,6 @@ async def check_host_firewall(state: OverlayState) -> list[NodeProblem]:
     """Return a warning for each chain that drops traffic to routing mesh or gateway ports."""
     flows = _list_flows(state)
     return await asyncio.to_thread(find_blocked_ports, flows) if flows else []
-
-
-async def check_port_conflicts(env: OverlayEnv) -> list[NodeProblem]:
-    """Return a warning for each port of the routing mesh that another program has bound."""
-    return [
-        NodeProblem(
-            reason="port-conflict",
-            message=f"a service publishes the port {number}/{protocol}, and takes the clients of "
-            "a container or program that has it there: stop that container or program, or publish "
-            "another port",
-            is_error=False,
-        )
-        for protocol, number in retry_reservations(env)[:_MAX_LISTED_PORTS]
-    ]
 
 
 def _list_flows(state: OverlayState) -> set[PortFlow]:

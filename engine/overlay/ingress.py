@@ -15,7 +15,7 @@ from typing import NamedTuple
 import structlog
 from msgspec import UNSET
 
-from engine.core.networks.bindings import HostAddressUnavailable, PortInUse
+from engine.core.networks.bindings import HostAddressUnavailable
 from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
 from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort, compute_interim_targets
 from engine.networks.close_sandbox import close_sandbox
@@ -347,36 +347,26 @@ def _list_desired_ports(env: OverlayEnv) -> set[Port]:
     return {port for service in services for port in _iter_published_ports(service)}
 
 
-def retry_reservations(env: OverlayEnv) -> list[Port]:
-    """Reserve the published ports that have become free; return the ports that are still in use."""
-    in_use = []
+def reserve_published_ports(env: OverlayEnv) -> dict[Port, SkepError]:
+    """Reserve the published ports that are not reserved yet; return the error of each failure."""
+    errors = {}
     for port in sorted(_list_desired_ports(env) - env.state.published_ports):
         try:
             reserve_port(env, port)
-        except PortInUse:
-            in_use.append(port)
-        except SkepError:
-            continue  # `_sync_reservations` has logged it
+        except SkepError as error:
+            errors[port] = error
         else:
             env.state.published_ports.add(port)
-    return in_use
+    return errors
 
 
 def _sync_reservations(env: OverlayEnv) -> None:
     """Reserve the published ports, so that no other program or container on the node binds them."""
-    state = env.state
-    desired = _list_desired_ports(env)
-    for port in state.published_ports - desired:
+    for port in env.state.published_ports - _list_desired_ports(env):
         release_port(env, port)
-        state.published_ports.discard(port)
-    for port in desired - state.published_ports:
-        try:
-            reserve_port(env, port)
-        except SkepError as error:
-            _, number = port
-            log.warning("network.port_not_reserved", port=number, error=error.message)
-            continue
-        state.published_ports.add(port)
+        env.state.published_ports.discard(port)
+    for (_, number), error in reserve_published_ports(env).items():
+        log.warning("network.port_not_reserved", port=number, error=error.message)
 
 
 def reserve_port(env: OverlayEnv, port: Port) -> None:

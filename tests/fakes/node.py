@@ -13,6 +13,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.store import ContainerStore
 from engine.containers.tracker import ContainerTracker
+from engine.core.networks.bindings import PortInUse
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.runtime_errors import RuntimeFailed
@@ -516,8 +517,11 @@ class _Firewall:
 class _Reservations:
     def __init__(self) -> None:
         self.held: set[tuple[str, str, int]] = set()
+        self.foreign: set[tuple[str, int]] = set()  # the ports of other programs
 
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
+        if (protocol, port) in self.foreign:
+            raise PortInUse(protocol, host_ip, port)
         self.held.add((protocol, host_ip, port))
 
     def forward(self, mapping: object, *, link: str = "") -> None:
