@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, assert_never
+from typing import Any, Never, assert_never
 
 import msgspec
 import structlog
@@ -46,7 +46,7 @@ from agent.tasks.worker import TaskWorker
 from agent.tunnel.dialer import TunnelDialer
 from agent.wireguard.sync import WireGuardSync
 from skep.api.addresses import local_address
-from skep.api.errors import SkepError, Unavailable
+from skep.api.errors import Internal, SkepError, Unavailable
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription, NodeRole
@@ -59,6 +59,7 @@ from skep.process.tasks import first_error
 log = structlog.get_logger(__name__)
 
 _EVENTS_RETRY_S = 1.0
+_SAVE_RETRY_S = 10.0
 # How long requests wait for the local manager after a daemon start or a change of role.
 _STATUS_TIMEOUT_S = 20.0
 _JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
@@ -125,6 +126,8 @@ class SwarmNode:
         self._is_refused = False
         self._status_deadline_s = 0.0
         self._announced_role: NodeRole | None = None
+        self._announced_managers = state.managers
+        self._managers_lock = asyncio.Lock()
 
     def start(self, mode: StartMode) -> None:
         """Start the node; `wait_ready` returns the outcome."""
@@ -440,6 +443,7 @@ class SwarmNode:
             self._env.report_images(dispatcher, session_id),
             self._env.access.run(dispatcher, session_id),
             self._env.api_port.run_session(dispatcher, session_id),
+            self._retry_saving_managers(),
         ]
 
     def _schedule_samples(self, delay_s: float) -> None:
@@ -508,10 +512,26 @@ class SwarmNode:
         if message.renew_certificate or message.role is not certificates.role:
             certificates.request_renewal()
         managers = tuple(KnownManager(*manager) for manager in message.managers)
-        if managers and managers != self.state.managers:
+        if managers and managers != self._announced_managers:
+            self._announced_managers = managers
             self._tunnels.prune_tunnels(dict(message.managers))
-            await self._save(msgspec.structs.replace(self.state, managers=managers))
+            await self._save_managers()
         self._changed.notify()
+
+    async def _save_managers(self) -> None:
+        """Store the announced managers. A full disk must not end the session, which reports it."""
+        async with self._managers_lock:
+            if (managers := self._announced_managers) == self.state.managers:
+                return
+            try:
+                await self._save(msgspec.structs.replace(self.state, managers=managers))
+            except Internal as error:
+                log.warning("swarm.managers_not_saved", error=error.message)
+
+    async def _retry_saving_managers(self) -> Never:
+        while True:
+            await self._env.clock.sleep(_SAVE_RETRY_S)
+            await self._save_managers()
 
     def _on_session_lost(self, error: SkepError) -> None:
         self._session_error = error.message

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.core.node_state import SavedNodeState
+from skep.api.errors import Internal
 
 
 class FakeNodeFile:
@@ -14,6 +15,7 @@ class FakeNodeFile:
         self.directory = Path("/swarm")
         self.state = state
         self.has_log = has_log
+        self.is_disk_full = False
         self.history: list[str] = []
 
     async def load(self) -> SavedNodeState | None:
@@ -22,6 +24,9 @@ class FakeNodeFile:
 
     async def save(self, state: SavedNodeState) -> None:
         """Replace the stored state."""
+        if self.is_disk_full:
+            self.history.append("failed save")
+            raise Internal(f"cannot write {self.directory}: No space left on device")
         self.history.append("save")
         self.state = state
 

@@ -29,7 +29,7 @@ from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.relays import FakeRelays
 from tests.fakes.wireguard_device import idle_wireguard
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
-from tests.support.waiting import step_until
+from tests.support.waiting import run_ready_tasks, step_until
 from tests.unit.agent.api_port.harness import create_port
 from tests.unit.agent.swarm.harness import no_host_networks
 
@@ -352,3 +352,23 @@ async def test_manager_addresses_are_saved() -> None:
 
     assert harness.file.state is not None
     assert [manager.address for manager in harness.file.state.managers] == [REMOTE, "10.0.0.2:2377"]
+
+
+async def test_full_disk_keeps_the_session_and_manager_addresses_are_saved_later() -> None:
+    """The session carries the report of the full disk, so it must not depend on a write."""
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER))
+    harness.leader.messages.put_nowait(session_message(managers=(("m1", REMOTE),)))
+
+    async with harness.running(ResumeSwarm()) as node:
+        await node.wait_ready()
+        harness.file.is_disk_full = True
+        harness.leader.messages.put_nowait(
+            session_message(managers=(("m1", REMOTE), ("m2", "10.0.0.2:2377")))
+        )
+        await step_until(lambda: "failed save" in harness.file.history)
+        await run_ready_tasks()
+        harness.file.is_disk_full = False
+        harness.clock.advance(10)
+        await step_until(lambda: len(harness.file.state.managers) == 2)
+
+    assert len(harness.leader.registrations) == 1
