@@ -28,6 +28,7 @@ _BUSY_TICKS: Final = 600
 _TOKEN_LIFETIME_TICKS: Final = 50
 # Don't report brief failures. A new peer gets more time: it may not know this node yet.
 _REPORT_AFTER_TICKS, _REPORT_NEW_AFTER_TICKS = 20, 50
+_RECHECK_TICKS: Final = 20
 
 
 class _SentProbe(NamedTuple):
@@ -56,6 +57,7 @@ class PathMonitor:
         self._impaired: dict[Path, None] = {}
         self._sent: OrderedDict[int, _SentProbe] = OrderedDict()
         self._next_round_at = self._next_unused_round_at = 0
+        self._checks_requested_at = 0
 
     def __bool__(self) -> bool:
         return bool(self._paths)
@@ -80,12 +82,7 @@ class PathMonitor:
     @property
     def is_settled(self) -> bool:
         """Whether every path has answered its small and large probes, or is known to be broken."""
-        broken = set(self.list_broken())
-        return all(
-            path in broken or (path.withdrawn_at is None and not path.is_checking_mtu)
-            for path in self._paths.values()
-            if path.spec.routes
-        )
+        return all(self._is_path_settled(path) for path in self._paths.values() if path.spec.routes)
 
     def has_replied(self, key: PathKey) -> bool:
         """Return whether a path is still probed, and has ever answered."""
@@ -130,6 +127,7 @@ class PathMonitor:
     def request_checks(self) -> None:
         """Probe all paths, including with large packets, as soon as the budget allows."""
         self._next_round_at = self._next_unused_round_at = 0
+        self._checks_requested_at = self.tick
         for path in self._paths.values():
             path.request_mtu_check()
 
@@ -164,6 +162,15 @@ class PathMonitor:
                 self._impaired.pop(path, None)
         self._waiting = {path: None for path, _ in due if path.is_waiting}
         return [self._register(path, probe) for path, probes in due for probe in probes]
+
+    def _is_path_settled(self, path: Path) -> bool:
+        if path.is_impaired:
+            return True
+        if path.withdrawn_at is None:
+            return not path.is_checking_mtu
+        # An outage may just have ended, so only probes that were sent after the request count.
+        is_rechecked = self.tick - self._checks_requested_at >= _RECHECK_TICKS
+        return path.is_failed and is_rechecked and self.is_outage_reportable(path)
 
     def _record_replies(self, tokens: Iterable[int]) -> None:
         for token in tokens:

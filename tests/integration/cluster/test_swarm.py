@@ -332,7 +332,8 @@ def test_partitioned_leader_is_replaced_by_the_majority(swarm: Cluster) -> None:
         leader.network.heal()
 
     wait_for_managers(leader, 3)
-    wait_for_node_state(others[0], leader, "Ready")
+    for host in swarm:  # the worker is down too, if it kept waiting for the old leader
+        wait_for_node_state(others[0], host, "Ready")
 
 
 def test_cluster_status_lists_members_leader_and_quorum(swarm: Cluster) -> None:

@@ -277,6 +277,22 @@ def test_requested_checks_end_with_the_present_limit() -> None:
     assert world.list_limits() == [1300]
 
 
+@pytest.mark.parametrize(("is_back", "broken_count"), [(True, 0), (False, 1)])
+def test_requested_checks_probe_a_failed_path_again(is_back: bool, broken_count: int) -> None:
+    """The peers of a node that was down accept its probes only once they learn of its return."""
+    world = World(are_used=False)
+    world.run(2 * SECOND)
+    world.links[0].is_up = False
+    world.run(10 * SECOND)
+    world.links[0].is_up = is_back
+
+    world.monitor.request_checks()
+    while not world.monitor.is_settled:
+        world.step()
+
+    assert len(world.monitor.list_broken()) == broken_count
+
+
 def test_number_of_probes_does_not_grow_with_the_cluster() -> None:
     world = World(2000)
 
