@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from dataclasses import replace
 
 from tests.integration.node.builder.conftest import Project
 from tests.support.docker_plugins import needs_plugins
@@ -67,7 +68,10 @@ def test_compose_builds_its_services(every_client: Project) -> None:
 
 
 def test_compose_up_builds_and_watch_syncs_and_rebuilds(every_client: Project) -> None:
-    project, log = every_client, every_client.directory.parent / "log"
+    folder = every_client.directory.parent
+    # Compose leaves the watch's pid file behind, and refuses to start if a process has that pid.
+    project = replace(every_client, environment={"XDG_RUNTIME_DIR": str(folder)})
+    log = folder / "log"
     project.write("FROM busybox\nCOPY src /src\nCOPY version /\n", src__page="1", version="1")
     (project.directory / "compose.yaml").write_text(WATCHED)
     assert project.docker("compose", "up", "--build", "-d").code == 0
