@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 import shutil
 import subprocess
@@ -39,8 +40,10 @@ def _run(*command: str | Path) -> str:
 @cache
 def package_for(system: str) -> Path:
     """Build the package of this checkout."""
+    # Each worker builds its own, so that no build replaces a file that another test is reading.
+    dist = REPOSITORY / "build/packages" / os.environ.get("PYTEST_XDIST_WORKER", "gw0")
     with machine_network():
-        return REPOSITORY / _run("packaging/deb/build.sh", system).split()[-1]
+        return Path(_run("env", f"SKEP_DIST={dist}", "packaging/deb/build.sh", system).split()[-1])
 
 
 def _base_system(release: str, package: Path) -> Path:
