@@ -63,12 +63,19 @@ def wait_for_status(manager, service, text):
     wait_until(lambda: text in str([task["Status"] for task in list_tasks(manager, service)]), text)
 
 
-def test_service_keeps_its_data_on_three_nodes(swarm, registry, server, tmp_path):
-    manager, remote, visited = swarm[0], f"{registry.host}/rclone:1", []
-    manager.docker("plugin", "create", remote, str(pack_rclone(tmp_path / "plugin")))
+@pytest.fixture(scope="module")
+def plugin(swarm, registry, tmp_path_factory):
+    """Install rclone on all nodes, with the manual's plugin service."""
+    manager, remote = swarm[0], f"{registry.host}/rclone:1"
+    folder = pack_rclone(tmp_path_factory.mktemp("rclone") / "plugin")
+    manager.docker("plugin", "create", remote, str(folder))
     push(manager, remote)
     shell.run(manager, f"PLUGIN={remote}\n" + example("plugins.md", "service"))
     wait_until(lambda: all(map(list_enabled, swarm)), "the plugin on all nodes", 90)
+
+
+def test_service_keeps_its_data_on_three_nodes(swarm, plugin, server):
+    manager, visited = swarm[0], []
 
     def has_moved_with_its_files():
         for host in swarm:
@@ -106,7 +113,7 @@ def test_crashed_plugin_mounts_its_volume_again(swarm, server):
 
 
 @pytest.mark.soak
-def test_stateful_stack_survives_restarts_and_moves_without_a_copy(swarm, server):
+def test_stateful_stack_survives_restarts_and_moves_without_a_copy(swarm, plugin, server):
     manager = swarm[0]
     for host in swarm:
         manager.docker("node", "update", "--availability=active", host.hostname)

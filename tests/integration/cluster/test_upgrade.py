@@ -25,7 +25,13 @@ from tests.integration.cluster.releases import (
     UpgradableHost,
     unpack_release,
 )
-from tests.integration.cluster.services import create_service, load_busybox, tasks, wait_for_tasks
+from tests.integration.cluster.services import (
+    create_service,
+    load_busybox,
+    running_tasks,
+    tasks,
+    wait_for_tasks,
+)
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import (
     configs,
@@ -332,10 +338,14 @@ def test_access_policy_reaches_a_worker_of_the_second_release_at_its_upgrade(
         change = call_as_root(manager, "POST", "/cluster/access", build_policy())
         assert "not enforced on host1" in str(change["Warnings"])
         assert "the volume rows, which has no stack label" in str(change["Warnings"])
+
+        def count_restarts() -> list[int]:
+            return [task["Spec"]["ForceUpdate"] for task in running_tasks(manager, "shop_db")]
+
         alice = log_in(manager, "alice")
         restart = ("service", "update", "--detach", "--force", "shop_db")
         alice.docker(*restart)
-        assert wait_for_tasks(manager, "shop_db", 1)[0]["Spec"]["ForceUpdate"] == 1
+        wait_until(lambda: count_restarts() == [1], "the restarted task", 40)
         before = container_ids([worker])
 
         worker.change_release(None)
@@ -345,4 +355,4 @@ def test_access_policy_reaches_a_worker_of_the_second_release_at_its_upgrade(
         alice.docker(*restart)
         wait_until(lambda: "owns nor lists" in str(tasks(manager, "shop_db")), "a rejection", 60)
         apply_policy(manager, build_policy("rows"))
-        assert wait_for_tasks(manager, "shop_db", 1)[0]["Spec"]["ForceUpdate"] == 2
+        wait_until(lambda: count_restarts() == [2], "the restarted task", 40)
