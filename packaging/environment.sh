@@ -14,7 +14,8 @@ is_usable_python() { # a Python that is new enough and can create virtual enviro
 
 find_python() {
     local name
-    for name in "${PYTHON:-}" python3 python3.13 python3.12 python3.11 /usr/bin/python3; do
+    # The distribution's Python is optimized. A default build from source needs a quarter more time.
+    for name in "${PYTHON:-}" /usr/bin/python3 python3 python3.13 python3.12 python3.11; do
         if [ -n "$name" ] && command -v "$name" >/dev/null && is_usable_python "$name"; then
             echo "$name"
             return
