@@ -16,7 +16,7 @@ from agent.startup.origin import set_node_level
 from agent.swarm.env import SwarmEnv
 from agent.swarm.networks import NodeNetworksEnv
 from skep.api.audit.recorder import SEARCH_PARAMETERS
-from skep.api.compatibility import Compatibility
+from skep.api.compatibility import Compatibility, limit_level_for_client
 from skep.api.errors import Conflict, SkepError
 from skep.api.http.bodies import JsonResponse, body
 from skep.api.http.openapi import describe
@@ -102,7 +102,9 @@ async def get_local_audit(request: Request, arguments: Query) -> JsonResponse:
 @router.get("/skep/compatibility", openapi_extra=describe(Compatibility))
 async def get_node_compatibility(request: Request) -> JsonResponse:
     """Show the node's compatibility level."""
-    return JsonResponse(Compatibility(request.app.state.system_env.settings.compatibility_level))
+    level = request.app.state.system_env.settings.compatibility_level
+    user_agent = request.headers.get("user-agent", "")
+    return JsonResponse(Compatibility(limit_level_for_client(level, user_agent)))
 
 
 @router.post("/skep/compatibility", openapi_extra=describe(Compatibility))

@@ -23,7 +23,7 @@ from manager.swarm.inspect import describe_swarm, inspect_swarm, reveal_unlock_k
 from manager.swarm.leave import leave
 from manager.swarm.status import get_cluster_status
 from manager.swarm.update import RotationFlags, set_level, update_swarm
-from skep.api.compatibility import Compatibility
+from skep.api.compatibility import Compatibility, limit_level_for_client
 from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.swarm_errors import SwarmNotLocked
@@ -101,9 +101,11 @@ async def get_status(env: Manager) -> JsonResponse:
 
 
 @router.get("/cluster/compatibility", openapi_extra=describe(Compatibility))
-async def get_compatibility(env: Cluster) -> JsonResponse:
+async def get_compatibility(env: Cluster, request: Request) -> JsonResponse:
     """Show the cluster's compatibility level."""
-    return JsonResponse(Compatibility(get_level(env.store.view())))
+    level = get_level(env.store.view())
+    user_agent = request.headers.get("user-agent", "")
+    return JsonResponse(Compatibility(limit_level_for_client(level, user_agent)))
 
 
 @router.post("/cluster/compatibility", openapi_extra=describe(Compatibility))

@@ -19,9 +19,15 @@ class CompatibilityLevel(StrEnum):
     V0_2 = "0.2.0"
     V0_3 = "0.3.0"
     V0_4 = "0.4.0"
+    V0_5 = "0.5.0"
+
+    def is_below(self, other: CompatibilityLevel) -> bool:
+        """Return whether this level is older than another."""
+        levels = [*CompatibilityLevel]
+        return levels.index(self) < levels.index(other)
 
 
-NEWEST_LEVEL: Final = CompatibilityLevel.V0_4
+NEWEST_LEVEL: Final = CompatibilityLevel.V0_5
 
 
 class Compatibility(Struct, frozen=True):
@@ -52,8 +58,7 @@ class BehaviorChange(Struct, frozen=True):
 
     def is_newer_than(self, level: CompatibilityLevel) -> bool:
         """Return whether the change was introduced after the given level."""
-        levels = [*CompatibilityLevel]
-        return levels.index(level) < levels.index(self.level)
+        return level.is_below(self.level)
 
     def is_disabled_at(self, level: CompatibilityLevel) -> bool:
         """Return whether a cluster at the given level keeps the old behaviour."""
@@ -63,6 +68,19 @@ class BehaviorChange(Struct, frozen=True):
 def get_level_of_release(version: str) -> CompatibilityLevel:
     """Return the level for a release that predates compatibility levels."""
     return CompatibilityLevel.V0_2 if version in ("0.1.0", "0.2.0") else CompatibilityLevel.V0_3
+
+
+def limit_level_for_client(level: CompatibilityLevel, user_agent: str) -> CompatibilityLevel:
+    """Return the level to report to a client: a `skep` command cannot decode a later release's.
+
+    The command of 0.4.0 sends `skep`, and later ones send `skep/VERSION`.
+    """
+    product, _, version = user_agent.partition("/")
+    release = f"{version.rpartition('.')[0]}.0" if version else CompatibilityLevel.V0_4
+    if product != "skep" or release not in [*CompatibilityLevel]:
+        return level
+    newest_known = CompatibilityLevel(release)
+    return newest_known if newest_known.is_below(level) else level
 
 
 def _ungated(subject: str, before: str, after: str, *, needs_swarm: bool = True) -> BehaviorChange:

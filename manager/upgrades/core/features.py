@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core import cron_schedule, dependencies
 from manager.rollouts.core import policy
 from skep.api.access.table import COMPATIBILITY_ROUTES, IDENTITY_ROUTES, OPERATIONS, find_operation
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
 from skep.api.labels.backups import map_mount_backup_labels
@@ -195,6 +196,14 @@ def get_schema(label: Label[Any]) -> int:
 
 
 LABEL_FEATURES: Final = tuple(_list_label_features())
+
+
+def get_level_feature(level: CompatibilityLevel) -> Feature:
+    """Return the gate for storing a level; managers of an earlier release cannot decode it."""
+    schema = _SCHEMA_BY_RELEASE[level]
+    if schema <= COMPATIBILITY_LEVELS.schema:
+        return COMPATIBILITY_LEVELS
+    return Feature(name=f"the changes of the level {level}", schema=schema)
 
 
 class FeatureUnavailable(Conflict):

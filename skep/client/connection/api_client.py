@@ -25,6 +25,7 @@ from skep.client.connection.stream import DaemonStream, suggest_tls_setting
 from skep.client.connection.token import build_token_headers
 from skep.client.connection.transport import RelayNotFound, Transport
 from skep.client.core.endpoint import Endpoint
+from skep.process.version import installed_version
 
 T = TypeVar("T")
 
@@ -303,7 +304,7 @@ def encode_request(
     is_tcp = endpoint.scheme == "tcp"
     headers = {
         "Host": endpoint.authority if is_tcp else "localhost",
-        "User-Agent": "skep",
+        "User-Agent": f"skep/{installed_version()}",
         "Content-Type": "application/json",
         **framing,
         **default_headers,

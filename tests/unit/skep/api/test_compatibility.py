@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from skep.api import compatibility as table
 from skep.api.compatibility import CHANGES, CompatibilityLevel
 
@@ -81,3 +83,19 @@ def test_only_kept_changes_are_withheld_and_only_below_their_level() -> None:
     assert table.ROLLOUT_STATES.is_disabled_at(CompatibilityLevel.V0_2)
     assert not table.SERVER_VERSION.is_disabled_at(CompatibilityLevel.V0_2)
     assert [change for change in CHANGES if change.is_disabled_at(table.NEWEST_LEVEL)] == []
+
+
+@pytest.mark.parametrize(
+    ("user_agent", "level", "reported"),
+    [
+        ("skep", "0.5.0", "0.4.0"),
+        ("skep", "0.3.0", "0.3.0"),
+        ("skep/0.5.0", "0.5.0", "0.5.0"),
+        ("skep/0.5.1", "0.5.0", "0.5.0"),
+        ("skep/9.0.0", "0.5.0", "0.5.0"),
+        ("curl/0.4.0", "0.5.0", "0.5.0"),
+        ("", "0.5.0", "0.5.0"),
+    ],
+)
+def test_skep_command_gets_no_level_that_it_cannot_decode(user_agent, level, reported):
+    assert table.limit_level_for_client(CompatibilityLevel(level), user_agent) == reported

@@ -26,6 +26,7 @@ from manager.state.queries.compatibility import get_level, raise_schema_and_keep
 from manager.swarm.update import set_level
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.errors import Conflict
 from skep.api.labels.check import MistypedLabel, check_labels
 from skep.api.labels.http import HttpSettings, http_settings
 from skep.api.labels.row import LabelScope
@@ -171,3 +172,25 @@ def test_label_that_an_older_release_stored_does_not_block_other_updates(labels)
     assert next(iter(labels)) in warning
     with pytest.raises(InvalidSpec):
         check_service_labels(updated, [rollout_spec("old")])
+
+
+@pytest.mark.parametrize("level", [OLD, NEW, CompatibilityLevel.V0_4])
+def test_cluster_of_0_4_keeps_its_level_in_an_upgrade(level) -> None:
+    cluster = Cluster(id="c", compatibility_level=level)
+    raised = state_after(lambda tx: tx.raise_schema(4))
+    before = state_after(lambda tx: tx.clusters.create(cluster), state=raised, index=2)
+
+    after = state_after(partial(raise_schema_and_keep_level, schema=SCHEMA), state=before, index=4)
+
+    assert get_level(View(restore(after))) is level
+
+
+async def test_level_is_not_stored_while_a_manager_cannot_decode_it(monkeypatch) -> None:
+    monkeypatch.setattr("tests.fakes.small_cluster.SCHEMA", 4)
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, CompatibilityLevel.V0_4)
+
+        with pytest.raises(Conflict, match=r"level 0\.5\.0 need a newer version of Skep"):
+            await set_level(cluster.cluster.env, CompatibilityLevel.V0_5)
+
+        assert get_level(cluster.store.view()) is CompatibilityLevel.V0_4
