@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import fcntl
 import shutil
 import subprocess
 import sys
+import tempfile
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,6 +24,7 @@ OFFLINE_PIP = {"PIP_NO_DEPS": "1", "PIP_NO_INDEX": "1", "PIP_NO_BUILD_ISOLATION"
 """Makes pip install only Skep, with the setuptools that is there (0 turns the isolation off)."""
 
 _REPOSITORY = Path(__file__).parents[3]
+_CACHE = _REPOSITORY / "build/releases"
 _BUILD_FILES = (
     "pyproject.toml", "constraints.txt", "Makefile", "README.md", "CHANGELOG.md", "LICENSE",
     ".gitignore",
@@ -42,6 +45,23 @@ def unpack_release(commit: str, version: str, directory: Path) -> Path:
     (dist_info / "METADATA").write_text(
         f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
     )
+    return directory
+
+
+def cache_release(version: str) -> Path:
+    """Return a directory with a release, which tests must not change.
+
+    All tests and runs share it, so that Python compiles each of the release's modules only once.
+    """
+    directory = _CACHE / f"{version}-{RELEASES[version]}"
+    _CACHE.mkdir(parents=True, exist_ok=True)
+    with (_CACHE / f"{version}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not directory.exists():
+            with tempfile.TemporaryDirectory(dir=_CACHE) as staging:
+                source = Path(staging, "source")
+                source.mkdir()
+                unpack_release(RELEASES[version], version, source).rename(directory)
     return directory
 
 

@@ -9,10 +9,8 @@ import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import (
-    FIRST_RELEASE,
-    SECOND_RELEASE,
     UpgradableHost,
-    unpack_release,
+    cache_release,
 )
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, leader_of
@@ -23,18 +21,18 @@ pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
 ON_WORKER = ("--constraint", "node.role==worker", "busybox", "sh", "-c", "echo hello; sleep 600")
 
 
-@pytest.mark.parametrize("release", [(FIRST_RELEASE, "0.1.0"), (SECOND_RELEASE, "0.2.0")])
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])
 @pytest.mark.parametrize(
     ("old_number", "advice"),
     [(0, "upgrade the managers"), (2, "upgrade it")],
     ids=["leader", "node"],
 )
 def test_earlier_release_refuses_exec_but_serves_service_logs(
-    tmp_path: Path, release: tuple[str, str], old_number: int, advice: str
+    release: str, old_number: int, advice: str
 ) -> None:
     with hosts_on_a_lan(3, UpgradableHost) as hosts:
         leader, follower, worker = hosts
-        hosts[old_number].program = unpack_release(*release, tmp_path)
+        hosts[old_number].program = cache_release(release)
         create_swarm(hosts, managers=2, heartbeat="5s")
         load_busybox([worker])
         create_service(follower, "web", *ON_WORKER)

@@ -14,7 +14,7 @@ from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import SKEP, UserClient, add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.markers import MARKER, create_marked_objects
-from tests.integration.cluster.releases import THIRD_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import create_service, load_busybox, tasks
 from tests.integration.cluster.swarm import create_swarm, is_leaderless, join_token
 from tests.manual import shell
@@ -164,9 +164,8 @@ def test_worker_reports_itself(hosts, tmp_path):
 
 
 def test_hung_node_and_old_release_are_named(hosts, tmp_path):
-    (release := hosts[3].root / "release").mkdir()
     (hosts[3].root / "daemon.json").write_text("{}")
-    hosts[3].change_release(unpack_release(THIRD_RELEASE, "0.3.0", release))
+    hosts[3].change_release(cache_release("0.3.0"))
     wait_until(lambda: "0.3.0" in hosts[0].skep("node", "ls"), "the old release's session")
     hosts[2].freeze()
     try:

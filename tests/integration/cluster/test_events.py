@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.swarm import create_swarm, leader_of, wait_for_managers
 from tests.manual import shell
 from tests.manual.pages import example
@@ -134,11 +134,11 @@ def test_stopped_node_is_a_gap_until_it_returns(swarm: Cluster, tmp_path: Path) 
 
 
 @pytest.mark.soak
-def test_node_of_release_0_2_is_a_gap(tmp_path: Path) -> None:
+def test_node_of_release_0_2_is_a_gap() -> None:
     with hosts_on_a_lan(2, UpgradableHost) as hosts:
         manager, worker = hosts
         create_swarm(hosts, managers=1, heartbeat="5s")
-        worker.change_release(unpack_release(SECOND_RELEASE, "0.2.0", tmp_path))
+        worker.change_release(cache_release("0.2.0"))
 
         def is_unsupported() -> bool:
             events = read_history(manager, "-f", "type=container")

@@ -16,10 +16,8 @@ from tests.integration.cluster.gateway import (
 )
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import (
-    SECOND_RELEASE,
-    THIRD_RELEASE,
     UpgradableHost,
-    unpack_release,
+    cache_release,
 )
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_for_node_state
@@ -55,10 +53,10 @@ def rollout_state(manager):
     return manager.get("/services/shop_web/rollout")["State"]
 
 
-def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
+def test_old_worker_balances_by_connection_until_it_is_upgraded():
     with hosts_on_a_lan(3, UpgradableHost) as hosts:
         manager, new, old = hosts
-        old.program = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path)
+        old.program = cache_release("0.2.0")
         create_swarm(hosts, managers=1, heartbeat="5s")
         load_web(hosts, {**VERSIONS, "hang": {"DELAY_MS": "600000"}})
         manager.docker("secret", "create", "token", "-", stdin=b"first")
@@ -100,10 +98,10 @@ def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
             )
 
 
-def test_name_on_a_second_port_waits_for_the_upgrade_of_a_node_of_0_3_0(tmp_path):
+def test_name_on_a_second_port_waits_for_the_upgrade_of_a_node_of_0_3_0():
     with hosts_on_a_lan(2, UpgradableHost) as hosts:
         manager, old = hosts
-        old.program = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+        old.program = cache_release("0.3.0")
         create_swarm(hosts, managers=1, heartbeat="5s")
         load_web(hosts)
         netns = host_netns(manager)

@@ -26,7 +26,7 @@ from tests.integration.cluster.gateway import (
     wait_until_routed,
 )
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import THIRD_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_for_node_state, wait_until_settled
 from tests.integration.cluster.test_daemon_away import (
@@ -47,9 +47,9 @@ WORKERS = 3
 
 
 @pytest.fixture(scope="module")
-def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hosts]:
+def hosts() -> Iterator[Hosts]:
     """Provide a manager and three workers, each worker with a client and a task of each service."""
-    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path_factory.mktemp("release"))
+    release = cache_release("0.3.0")
     with hosts_on_a_lan(1 + WORKERS, partial(UpgradableHost, program=release)) as hosts:
         create_swarm(hosts, managers=1, heartbeat="10s")
         load_web(hosts, {"1": {}})

@@ -9,7 +9,7 @@ import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import run_lan_registry
-from tests.integration.cluster.releases import THIRD_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import load_busybox, running_tasks, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_until_settled
 from tests.integration.cluster.test_stack_builds import QUICK, write
@@ -24,9 +24,9 @@ pytestmark = [
 
 
 @pytest.fixture(scope="module")
-def hosts(tmp_path_factory):
+def hosts():
     """Provide a manager and two workers of 0.3.0, which have pulled the image of `api`."""
-    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path_factory.mktemp("release"))
+    release = cache_release("0.3.0")
     with hosts_on_a_lan(3, partial(UpgradableHost, program=release)) as hosts:
         create_swarm(hosts, managers=1, heartbeat="10s")
         load_busybox(hosts)

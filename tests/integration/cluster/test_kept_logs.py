@@ -8,7 +8,7 @@ from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, call_as_root, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import reload_daemon
-from tests.integration.cluster.releases import THIRD_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import (
     create_service,
     load_busybox,
@@ -209,8 +209,8 @@ def test_logs_survive_a_killed_daemon_and_go_when_switched_off_or_the_node_leave
     assert list_files(worker) == []
 
 
-def test_node_of_the_third_release_is_named_and_its_running_task_is_searched(tmp_path):
-    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+def test_node_of_the_third_release_is_named_and_its_running_task_is_searched():
+    release = cache_release("0.3.0")
     with hosts_on_a_lan(2, UpgradableHost) as hosts:
         manager, old = hosts
         old.change_release(release)

@@ -15,7 +15,7 @@ from tests.integration.cluster.gateway import (
     wait_until_routed,
 )
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import (
     create_service,
     load_busybox,
@@ -209,10 +209,10 @@ def test_ports_answer_only_on_their_addresses(cluster, manager):
 
 
 @pytest.mark.soak
-def test_older_nodes_keep_limited_ports_closed_and_drain_as_before(tmp_path):
+def test_older_nodes_keep_limited_ports_closed_and_drain_as_before():
     with hosts_on_a_lan(3, UpgradableHost) as hosts:
         old_manager, manager, old_worker = hosts
-        old_manager.program = old_worker.program = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path)
+        old_manager.program = old_worker.program = cache_release("0.2.0")
         create_swarm(hosts, managers=2, heartbeat="5s")
         load_busybox(hosts)
         load_web(hosts, {"1": {}})

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.releases import THIRD_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.shaping import LinkShape
 from tests.integration.cluster.swarm import (
     ELECTION_TIMEOUT_S,
@@ -116,7 +116,7 @@ def test_election_tick_keeps_the_leader_through_an_outage_also_after_a_restart(
 def test_older_follower_takes_large_writes_and_holds_back_the_ticks(tmp_path: Path) -> None:
     with hosts_on_a_lan(2, UpgradableHost) as hosts:
         first, second = hosts
-        first.program = second.program = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+        first.program = second.program = cache_release("0.3.0")
         create_swarm(hosts, managers=2, heartbeat="5s")
         second.change_release(None)
         wait_for_managers(second, 2)

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import create_service
 from tests.integration.cluster.swarm import (
     create_swarm,
@@ -38,8 +38,8 @@ def try_features(manager):
     ]
 
 
-def test_features_are_refused_until_the_last_manager_is_upgraded(tmp_path, tmp_path_factory):
-    release = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path)
+def test_features_are_refused_until_the_last_manager_is_upgraded(tmp_path_factory):
+    release = cache_release("0.2.0")
     storage = tmp_path_factory.mktemp("storage")
 
     def upgrade(host):

@@ -13,10 +13,9 @@ from pathlib import Path
 import pytest
 
 from skep.api.plugins.discovery import PluginDirectories
-from tests.formats.second_release import SECOND_RELEASE
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.releases import UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import (
     create_service,
     load_busybox,
@@ -37,11 +36,9 @@ DRIVER = f"skep-test-{secrets.token_hex(4)}"
 
 
 @pytest.fixture(scope="module")
-def swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def swarm() -> Iterator[Cluster]:
     with hosts_on_a_lan(3, UpgradableHost) as hosts:
-        hosts[2].program = unpack_release(
-            SECOND_RELEASE, "0.2.0", tmp_path_factory.mktemp("release")
-        )
+        hosts[2].program = cache_release("0.2.0")
         create_swarm(hosts, 2, heartbeat="5s")
         load_busybox(hosts)
         yield hosts

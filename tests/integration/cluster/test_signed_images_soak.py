@@ -7,7 +7,7 @@ import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import running_tasks, wait_for_tasks
 from tests.integration.cluster.swarm import (
     create_swarm,
@@ -78,7 +78,7 @@ def test_new_leader_aborts_and_retries_a_canary_without_the_registry(tmp_path):
 
 
 def test_older_manager_refuses_the_policy_and_an_older_worker_is_named(tmp_path):
-    release = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path)
+    release = cache_release("0.2.0")
     with hosts_on_a_lan(3, UpgradableHost) as hosts:
         old_manager, manager, worker = hosts
         old_manager.program = worker.program = release

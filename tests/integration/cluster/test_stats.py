@@ -15,7 +15,7 @@ from skep.api.errors import SkepError
 from skep.api.go_text import parse_size
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import (
     ELECTION_TIMEOUT_S,
@@ -165,10 +165,10 @@ def test_new_leader_gets_current_usage(swarm: Cluster, follower: Host) -> None:
 
 
 @pytest.mark.soak
-def test_nodes_of_release_0_2_have_no_data_until_they_are_upgraded(tmp_path: Path) -> None:
+def test_nodes_of_release_0_2_have_no_data_until_they_are_upgraded() -> None:
     with hosts_on_a_lan(2, UpgradableHost) as hosts:
         manager, worker = hosts
-        release = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path)
+        release = cache_release("0.2.0")
         manager.program = release
         create_swarm(hosts, managers=1, heartbeat="5s")
         load_busybox(hosts)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tempfile
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -19,11 +18,8 @@ from tests.integration.cluster.access import add_tls_ports, apply_policy, call_a
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import (
-    FIRST_RELEASE,
-    SECOND_RELEASE,
-    THIRD_RELEASE,
     UpgradableHost,
-    unpack_release,
+    cache_release,
 )
 from tests.integration.cluster.services import (
     create_service,
@@ -58,17 +54,15 @@ _WRITE_INTERVAL_S = 0.1
 
 
 @pytest.fixture
-def first_release() -> Iterator[Path]:
+def first_release() -> Path:
     """Provide a directory with release 0.1.0."""
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
-        yield unpack_release(FIRST_RELEASE, "0.1.0", Path(directory))
+    return cache_release("0.1.0")
 
 
 @pytest.fixture
-def second_release() -> Iterator[Path]:
+def second_release() -> Path:
     """Provide a directory with release 0.2.0."""
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
-        yield unpack_release(SECOND_RELEASE, "0.2.0", Path(directory))
+    return cache_release("0.2.0")
 
 
 class ConfigWriter:
@@ -234,7 +228,7 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
 @pytest.mark.timeout(600)  # five restarts of daemons, each waited for
 def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path: Path) -> None:
     """One manager returns to 0.3.0 in between, and the last to be upgraded is a worker."""
-    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+    release = cache_release("0.3.0")
     with hosts_on_a_lan(3, partial(UpgradableHost, program=release)) as hosts:
         create_swarm(hosts, managers=2, heartbeat=HEARTBEAT)
         load_busybox(hosts)
@@ -278,7 +272,7 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
 def test_newer_label_of_a_stack_does_not_reach_a_leader_of_the_third_release(
     tmp_path: Path,
 ) -> None:
-    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+    release = cache_release("0.3.0")
     with hosts_on_a_lan(3, partial(UpgradableHost, program=release)) as hosts:
         create_swarm(hosts, managers=3, heartbeat=HEARTBEAT)
         load_busybox(hosts)

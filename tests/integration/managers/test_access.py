@@ -29,7 +29,7 @@ from skep.process.tasks import race
 from tests.api.served import Client, Reply, parse_reply, serve
 from tests.api.test_manager_proxy import SERVING, find_digest, wait_for_status
 from tests.fakes.access import FakeAuditLog, local_user
-from tests.integration.cluster.releases import SECOND_RELEASE, unpack_release
+from tests.integration.cluster.releases import cache_release
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import fetch_certificate
 from tests.integration.managers.process import ManagerProcess
@@ -239,11 +239,10 @@ async def test_standalone_manager_checks_each_listener(
 
 
 @pytest.fixture
-def old_manager(make_manager: MakeManager, tmp_path: Path) -> ManagerProcess:
+def old_manager(make_manager: MakeManager) -> ManagerProcess:
     """Provide a manager of release 0.2.0 that is not started yet."""
-    (tmp_path / "release").mkdir()
     manager = make_manager()
-    manager.release = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path / "release")
+    manager.release = cache_release("0.2.0")
     return manager
 
 

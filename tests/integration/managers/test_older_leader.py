@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from skep.api.formats import CLUSTER_SCHEMA
-from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
+from tests.integration.cluster.releases import cache_release
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import join
 from tests.integration.managers.process import ManagerProcess
@@ -71,11 +71,8 @@ def _restart(manager: ManagerProcess, release: Path | None) -> None:
 
 
 @pytest.mark.timeout(400)  # several restarts of managers, each waited for
-def test_features_are_refused_until_the_last_manager_is_upgraded(
-    make_manager: MakeManager, tmp_path: Path
-) -> None:
-    (tmp_path / "release").mkdir()
-    release = unpack_release(FIRST_RELEASE, "0.1.0", tmp_path / "release")
+def test_features_are_refused_until_the_last_manager_is_upgraded(make_manager: MakeManager) -> None:
+    release = cache_release("0.1.0")
     old, *new = managers = [make_manager() for _ in range(3)]
     old.release = release
     old.init()

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import base64
-from pathlib import Path
 
 import pytest
 
 from skep.api.formats import CLUSTER_SCHEMA
-from tests.integration.cluster.releases import SECOND_RELEASE, unpack_release
+from tests.integration.cluster.releases import cache_release
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import join
 from tests.integration.managers.process import ManagerProcess
@@ -27,11 +26,8 @@ def _history(manager: ManagerProcess) -> list[tuple[int, str, str]]:
 
 
 @pytest.mark.timeout(400)  # several restarts of managers, each waited for
-def test_versions_are_taken_over_and_a_mixed_cluster_rotates(
-    make_manager: MakeManager, tmp_path: Path
-) -> None:
-    (tmp_path / "release").mkdir()
-    release = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path / "release")
+def test_versions_are_taken_over_and_a_mixed_cluster_rotates(make_manager: MakeManager) -> None:
+    release = cache_release("0.2.0")
     old, new = managers = [make_manager(), make_manager()]
     old.release = release
     old.init()
