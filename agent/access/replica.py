@@ -31,6 +31,7 @@ from skep.process.tasks import wait_first
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
+_RetryWrite = Callable[[Callable[[], Awaitable[bool]]], None]
 
 
 class AccessReplica:
@@ -90,8 +91,8 @@ class AccessReplica:
             documents = {POLICY_KEY: POLICY_WITHOUT_GRANTS}
             await self.apply(AccessUpdate(0, is_complete=False, documents=documents))
 
-    async def apply(self, update: AccessUpdate) -> None:
-        """Enforce an update, then store it. A failed write is retried with the next update."""
+    async def apply(self, update: AccessUpdate) -> bool:
+        """Enforce an update, then store it; return whether the disk has it."""
         documents = update.documents
         if update.is_complete:
             documents = dict.fromkeys(self._documents, b"") | documents
@@ -102,8 +103,7 @@ class AccessReplica:
         if POLICY_KEY in changed:
             for react in self.on_policy_change:
                 await react()
-        if self._unsaved_keys:
-            await self._save()
+        return await self.save()
 
     def _set_documents(self, changed: dict[str, bytes]) -> None:
         for key, document in changed.items():
@@ -129,16 +129,20 @@ class AccessReplica:
             log.warning("access.document_unreadable", key=key, error=str(error))
             return None
 
-    async def _save(self) -> None:
+    async def save(self) -> bool:
+        """Store the documents that the disk lacks; return False if that fails."""
+        if not self._unsaved_keys:
+            return True
         assert self._records is not None
         changes = [RecordChange("access", k, self._documents.get(k)) for k in self._unsaved_keys]
         try:
             await self._records.apply(changes)
         except SkepError as error:
             log.warning("access.policy_not_stored", error=error.message)
-            return
+            return False
         # A document that changed during the write remains unsaved.
         self._unsaved_keys -= {c.key for c in changes if c.document == self._documents.get(c.key)}
+        return True
 
 
 class AccessSync:
@@ -161,13 +165,24 @@ class AccessSync:
         self._changed.notify()
         await self._replica.set_enabled(is_enabled=is_enabled)
 
-    async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Apply and confirm updates while the session lasts. Dispatcher errors propagate."""
+    async def save(self) -> bool:
+        """Store the documents that the disk lacks; return False if that fails."""
+        return await self._replica.save()
+
+    async def run(
+        self, dispatcher: DispatcherClient, session_id: str, retry_write: _RetryWrite
+    ) -> None:
+        """Apply and confirm updates while the session lasts. Dispatcher errors propagate.
+
+        `retry_write` is given `save` whenever an update could not be stored.
+        """
         while True:
             await self._changed.wait_for(lambda: self._is_enabled)
-            await self._follow_until_removed(dispatcher, session_id)
+            await self._follow_until_removed(dispatcher, session_id, retry_write)
 
-    async def _follow_until_removed(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _follow_until_removed(
+        self, dispatcher: DispatcherClient, session_id: str, retry_write: _RetryWrite
+    ) -> None:
         # Removing the policy clears the replica, so a new policy needs a new stream to resync.
         removals = self._removals
 
@@ -175,7 +190,8 @@ class AccessSync:
             async for update in dispatcher.watch_access(session_id):
                 if self._removals != removals:
                     return
-                await self._replica.apply(update)
+                if not await self._replica.apply(update):
+                    retry_write(self.save)
                 await dispatcher.confirm_access(session_id, update.sequence)
             raise SessionClosed
 

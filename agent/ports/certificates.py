@@ -71,7 +71,11 @@ class Certificates(Protocol):
         ...
 
     async def update_roots(self, roots: bytes) -> None:
-        """Replace the trusted roots, in PEM."""
+        """Replace the trusted roots, in PEM; `save_roots` stores them."""
+        ...
+
+    async def save_roots(self) -> bool:
+        """Store the trusted roots if they have changed; return whether the disk has them."""
         ...
 
     async def changed(self) -> None:

@@ -1,7 +1,8 @@
 """Manage the node's TLS certificate: obtain it with a join token, renew it, and store it on disk.
 
-Changes are written to disk before they take effect. On a manager, the private key is encrypted with
-a key from the manager's keyring, so that the disk of a locked manager (autolock) cannot be used to
+A certificate is written to disk before it takes effect. New roots take effect first, so that a node
+with a full disk stops trusting a withdrawn root. On a manager, the private key is encrypted with a
+key from the manager's keyring, so that the disk of a locked manager (autolock) cannot be used to
 impersonate the node.
 """
 
@@ -85,6 +86,7 @@ class NodeCertificates:
         self._changed = Notifier()
         self._renewal_requested = asyncio.Event()
         self._write_lock = asyncio.Lock()
+        self._has_unsaved_roots = False
 
     @property
     def node_id(self) -> str:
@@ -174,19 +176,34 @@ class NodeCertificates:
         """Replace the trusted roots with a PEM bundle whose last root is the current signer.
 
         If a different root signed the node's certificate, a renewal is triggered.
+        `save_roots` stores the change.
         """
         if self._certificate is None or not roots:
             return
         new_roots = load_chain(roots)
         if roots != self._certificate.roots:
             async with self._write_lock:
-                await self._store.replace_roots(roots)
+                self._has_unsaved_roots = True
                 self._set_public_certificate(roots, self._certificate.chain)
                 if self._credentials is not None:
                     self._credentials = dataclasses.replace(self._credentials, roots=roots)
             self._changed.notify()
         if find_issuer(self._certificate.leaf, new_roots[-1:]) is None:
             self.request_renewal()
+
+    async def save_roots(self) -> bool:
+        """Store the trusted roots if they have changed; return whether the disk has them."""
+        if not self._has_unsaved_roots:
+            return True
+        async with self._write_lock:
+            try:
+                if self._certificate is not None:
+                    await self._store.replace_roots(self._certificate.roots)
+            except Internal as error:
+                log.warning("certificate.roots_not_saved", error=error.message)
+                return False
+            self._has_unsaved_roots = False
+            return True
 
     async def changed(self) -> None:
         """Wait for the next change of certificate, key or trusted roots."""

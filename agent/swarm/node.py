@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Never, assert_never
+from typing import Any, assert_never
 
 import msgspec
 import structlog
@@ -42,6 +42,7 @@ from agent.swarm.relay_fallback import RelayFallback
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
+from agent.swarm.write_retrier import WriteRetrier
 from agent.tasks.worker import TaskWorker
 from agent.tunnel.dialer import TunnelDialer
 from agent.wireguard.sync import WireGuardSync
@@ -59,7 +60,6 @@ from skep.process.tasks import first_error
 log = structlog.get_logger(__name__)
 
 _EVENTS_RETRY_S = 1.0
-_SAVE_RETRY_S = 10.0
 # How long requests wait for the local manager after a daemon start or a change of role.
 _STATUS_TIMEOUT_S = 20.0
 _JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
@@ -72,6 +72,7 @@ class NodeEnv:
     follow_events: republishes the local manager's events.
     set_address_ranges: called with the swarm's address pools, the node subnets and this node's IP.
     serve_tunnel:  opens a tunnel to the manager at an address, and serves it until it ends.
+    set_trust_policy: applies the policy, and returns whether it could also be stored.
     """
 
     file: NodeFile
@@ -102,7 +103,7 @@ class NodeEnv:
     serve_images: Callable[[], Coroutine[Any, Any, None]]
     collect_images: Callable[[], Coroutine[Any, Any, None]]
     report_images: Callable[[DispatcherClient, str], Coroutine[Any, Any, None]]
-    set_trust_policy: Callable[[bytes], Awaitable[None]]
+    set_trust_policy: Callable[[bytes], Awaitable[bool]]
     set_compatibility_level: Callable[[str], Awaitable[None]]
 
 
@@ -128,6 +129,8 @@ class SwarmNode:
         self._announced_role: NodeRole | None = None
         self._announced_managers = state.managers
         self._managers_lock = asyncio.Lock()
+        self._trust_policy = b""
+        self._writes = WriteRetrier(env.clock)
 
     def start(self, mode: StartMode) -> None:
         """Start the node; `wait_ready` returns the outcome."""
@@ -332,6 +335,7 @@ class SwarmNode:
                 group.create_task(self._env.collect_images(), name="swarm.image_cleanup")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
+                group.create_task(self._writes.run(), name="swarm.writes")
                 group.create_task(
                     self._env.certificates.run_renewal(self._list_dial_addresses),
                     name="swarm.certificate",
@@ -441,9 +445,8 @@ class SwarmNode:
             self._env.health.run(dispatcher, session_id),
             self._env.report_volumes(dispatcher),
             self._env.report_images(dispatcher, session_id),
-            self._env.access.run(dispatcher, session_id),
+            self._env.access.run(dispatcher, session_id, self._writes.schedule),
             self._env.api_port.run_session(dispatcher, session_id),
-            self._retry_saving_managers(),
         ]
 
     def _schedule_samples(self, delay_s: float) -> None:
@@ -493,8 +496,10 @@ class SwarmNode:
     async def _on_session_message(self, message: SessionMessage) -> None:
         # Enable access control first: the node must not count as joined before it enforces it.
         await self._env.access.set_enabled(is_enabled=message.has_access_policy)
+        await self._writes.attempt(self._env.access.save)
         self._env.api_port.set_order(message.api_port)
-        await self._env.set_trust_policy(message.trust_policy)
+        self._trust_policy = message.trust_policy
+        await self._writes.attempt(self._set_trust_policy)
         await self._env.set_compatibility_level(message.compatibility_level)
         self._env.health.jitter_s = message.reconnect_window_s
         self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
@@ -509,29 +514,29 @@ class SwarmNode:
             self._status_deadline_s = asyncio.get_running_loop().time() + _STATUS_TIMEOUT_S
         self._announced_role = message.role
         await certificates.update_roots(message.roots)
+        await self._writes.attempt(certificates.save_roots)
         if message.renew_certificate or message.role is not certificates.role:
             certificates.request_renewal()
         managers = tuple(KnownManager(*manager) for manager in message.managers)
         if managers and managers != self._announced_managers:
             self._announced_managers = managers
             self._tunnels.prune_tunnels(dict(message.managers))
-            await self._save_managers()
+            await self._writes.attempt(self._save_managers)
         self._changed.notify()
 
-    async def _save_managers(self) -> None:
-        """Store the announced managers. A full disk must not end the session, which reports it."""
+    async def _set_trust_policy(self) -> bool:
+        return await self._env.set_trust_policy(self._trust_policy)
+
+    async def _save_managers(self) -> bool:
         async with self._managers_lock:
             if (managers := self._announced_managers) == self.state.managers:
-                return
+                return True
             try:
                 await self._save(msgspec.structs.replace(self.state, managers=managers))
             except Internal as error:
                 log.warning("swarm.managers_not_saved", error=error.message)
-
-    async def _retry_saving_managers(self) -> Never:
-        while True:
-            await self._env.clock.sleep(_SAVE_RETRY_S)
-            await self._save_managers()
+                return False
+            return True
 
     def _on_session_lost(self, error: SkepError) -> None:
         self._session_error = error.message

@@ -72,23 +72,24 @@ class TrustEnforcer:
         if self._warm_verifier is not None:
             await cancel(self._warm_verifier)
 
-    async def set_swarm_policy(self, document: bytes) -> None:
+    async def set_swarm_policy(self, document: bytes) -> bool:
         """Apply and store the swarm's policy, in JSON; b"" removes it.
 
-        If the policy cannot be stored, it still applies, and the next call stores it.
+        Returns False if the policy cannot be stored. It still applies, and the next call stores it.
         """
         self._swarm_document = document
         self.preload()
         if document == self._stored_document:
-            return
+            return True
         self._stored_document = None  # a cancelled write may still take effect
         try:
             await self._records.apply([RecordChange("trust policy", _SWARM_KEY, document or None)])
         except SkepError as error:
             log.warning("trust.policy_not_stored", error=error.message)
-        else:
-            self._stored_document = document
-            log.info("trust.policy_changed", is_enabled=bool(document))
+            return False
+        self._stored_document = document
+        log.info("trust.policy_changed", is_enabled=bool(document))
+        return True
 
     async def check(
         self, images: ImagesEnv, ref: str, image: ImageRecord, auth: AuthConfig | None = None

@@ -26,6 +26,7 @@ from skep.pki.certificate_files import CertificateFiles
 from skep.pki.certificates import CertificateRole, load_certificate, tls_info
 from skep.pki.errors import BadCertificate
 from skep.pki.tokens import format_unlock_key, new_unlock_key
+from skep.process.atomic_files import TEMPORARY_SUFFIX
 from tests.fakes.ca import HOUR_NS, FakeCaClient
 from tests.fakes.clock import FakeClock
 from tests.support.waiting import run_ready_tasks
@@ -341,9 +342,31 @@ async def test_root_rotation_updates_roots_and_renews_certificate(
             lambda: new_root.certificate.encode() in tls_issuer(node),
         )
         await node.update_roots(new_root.certificate.encode())
+        assert await node.save_roots()
 
     restarted_node = await harness.restart_node()
     assert new_root.certificate == restarted_node.tls_info().TrustRoot
+
+
+async def test_roots_take_effect_on_a_full_disk_and_are_stored_later(
+    harness: CertificateHarness,
+) -> None:
+    node = await harness.join_node()
+    both = harness.ca.issuer.new_root().certificate.encode() + harness.ca.roots
+    (roots_file,) = (
+        path for path in harness.directory.rglob("*.crt") if path.read_bytes() == harness.ca.roots
+    )
+    obstacle = roots_file.with_name(roots_file.name + TEMPORARY_SUFFIX)
+    obstacle.mkdir()  # fails the write with an OSError, as a full disk does
+
+    await node.update_roots(both)
+
+    assert not await node.save_roots()
+    assert node.credentials.roots == both
+    assert (await harness.restart_node()).credentials.roots == harness.ca.roots
+    obstacle.rmdir()
+    assert await node.save_roots()
+    assert (await harness.restart_node()).credentials.roots == both
 
 
 def tls_issuer(node: NodeCertificates) -> bytes:

@@ -30,7 +30,8 @@ class FakeCertificates:
         self.expiry_s = 0.0
         self.is_locked = False
         self.requests: list[tuple[tuple[str, ...], str, str]] = []
-        self.roots = b""
+        self.roots = self.saved_roots = b""
+        self.is_disk_full = False
         self.released = 0
         self._number = 0
         self._renewal_requested = Notifier()
@@ -77,6 +78,12 @@ class FakeCertificates:
     async def update_roots(self, roots: bytes) -> None:
         """Record the roots."""
         self.roots = roots
+
+    async def save_roots(self) -> bool:
+        """Copy the roots to `saved_roots`, unless the disk is full."""
+        if not self.is_disk_full:
+            self.saved_roots = self.roots
+        return self.saved_roots == self.roots
 
     async def changed(self) -> None:
         """Wait for the next certificate."""

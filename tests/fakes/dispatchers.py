@@ -17,6 +17,7 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
+from skep.api.access.documents import AccessUpdate
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.connections import ConnectionCounts
 from skep.api.types.gateway import GatewayReport
@@ -74,6 +75,7 @@ class FakeManager:
     heartbeat_error: SkepError | None = None
     answers_heartbeats: bool = True
     assignment_messages: asyncio.Queue[AssignmentsMessage] = field(default_factory=asyncio.Queue)
+    access_updates: asyncio.Queue[AccessUpdate] = field(default_factory=asyncio.Queue)
     overlay_streams: int = 0
     settled_tasks: list[str] = field(default_factory=list)
     settle_responses: list[PropagationStatus | SkepError] = field(default_factory=list)
@@ -157,6 +159,12 @@ class FakeManager:
         self.overlay_streams += 1
         while True:
             yield await self.overlay_updates.get()
+
+    async def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
+        """Yield the queued updates of the access policy."""
+        del session_id
+        while True:
+            yield await self.access_updates.get()
 
     async def confirm_overlays(
         self, session_id: str, sequence: int, draining: Collection[str] = ()

@@ -221,6 +221,7 @@ class JoiningNode:
         if node is None:
             return
         await self.certificates.update_roots(self._managers.trust().roots_pem())
+        assert await self.certificates.save_roots()
         if node.certificate.state is IssuanceState.RENEW:
             self.certificates.request_renewal()
         if node.description.TLSInfo != self.certificates.tls_info():

@@ -197,6 +197,17 @@ def test_node_with_a_full_disk_gets_no_tasks_until_space_is_freed() -> None:
         create_service(manager, "there", "--constraint", "node.hostname==host1", *SLEEP)
         wait_for_tasks(manager, "there", 1)
 
+        def count_trusted_roots() -> int:
+            node = manager.get(f"/nodes/{full.info()['NodeID']}")
+            return node["Description"]["TLSInfo"]["TrustRoot"].count("BEGIN CERTIFICATE")
+
+        # New root certificates that the node cannot store do not end its session.
+        full.fill_disk()
+        manager.docker("swarm", "ca", "--rotate", "--detach")
+        wait_until(lambda: count_trusted_roots() == 2, "the node to trust the new root too", 30)
+        assert "certificate.roots_not_saved" in full.log.read_text()
+        assert "cannot store" not in full.info()["Error"]
+
 
 def parse_unlock_key(output: str) -> str:
     """Return the unlock key in the CLI's output."""

@@ -1,8 +1,10 @@
 """A node's copy of the access policy."""
 
 import msgspec
+import pytest
 
-from agent.access.replica import AccessReplica
+from agent.access.replica import AccessReplica, AccessSync
+from agent.ports.dispatcher import SessionClosed
 from skep.api.access.documents import AccessUpdate
 from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 from tests.fakes.access_source import build_policy
@@ -58,6 +60,27 @@ async def test_revocation_holds_on_a_full_disk_and_is_stored_later():
     await replica.apply(update({}))
 
     assert (await start(records)).find_credential("c1") is None
+
+
+async def test_update_that_a_full_disk_refuses_is_confirmed_and_handed_over_for_a_retry():
+    records, confirmed, retries = FakeRecords(), [], []
+
+    class Leader:
+        async def watch_access(self, _session_id):
+            records.is_failing = True
+            yield update(ALL, is_complete=True)
+
+        async def confirm_access(self, _session_id, sequence):
+            confirmed.append(sequence)
+
+    sync = AccessSync(await start(records))
+    await sync.set_enabled(is_enabled=True)
+    with pytest.raises(SessionClosed):
+        await sync.run(Leader(), "s1", retries.append)
+    records.is_failing = False
+
+    assert (confirmed, [await write() for write in retries]) == ([1], [True])
+    assert (await start(records)).find_credential("c1") == (TOKEN, ANN)
 
 
 async def test_node_grants_nothing_until_the_announced_policy_arrives():

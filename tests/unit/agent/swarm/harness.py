@@ -141,7 +141,7 @@ class SwarmHarness:
                 serve_images=follow_no_events,
                 collect_images=follow_no_events,
                 report_images=lambda *_: asyncio.Event().wait(),
-                set_trust_policy=lambda _: asyncio.sleep(0),
+                set_trust_policy=lambda _: asyncio.sleep(0, result=True),
                 set_compatibility_level=lambda _: asyncio.sleep(0),
             ),
             state,

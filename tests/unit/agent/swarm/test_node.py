@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -16,6 +17,7 @@ from agent.health.monitor import HealthMonitor
 from agent.ports.manager import ManagerFailed, ManagerReady
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.node import NodeEnv, SwarmNode
+from skep.api.access.documents import POLICY_KEY
 from skep.api.errors import NotFound, Unavailable
 from skep.api.swarm_errors import InvalidJoinToken
 from skep.api.types.nodes import NodeDescription, NodeRole
@@ -26,6 +28,7 @@ from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_messag
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
+from tests.fakes.records import FakeRecords
 from tests.fakes.relays import FakeRelays
 from tests.fakes.wireguard_device import idle_wireguard
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
@@ -55,6 +58,8 @@ class NodeHarness:
         self.launcher = FakeLauncher([*outcomes] or [ManagerReady("self", locked=False)])
         self.leader = FakeManager()
         self.clock = FakeClock()
+        self.access = AccessReplica()
+        self.saved_trust_policy = b""
         self.node = SwarmNode(
             NodeEnv(
                 file=self.file,
@@ -79,17 +84,22 @@ class NodeHarness:
                 host_networks=no_host_networks,
                 set_address_ranges=lambda *_: None,
                 health=HealthMonitor(FakeClock(), lambda: 0.0),
-                access=AccessSync(AccessReplica()),
+                access=AccessSync(self.access),
                 api_port=create_port(),
                 report_volumes=lambda _: asyncio.Event().wait(),
                 serve_images=follow_no_events,
                 collect_images=follow_no_events,
                 report_images=lambda *_: asyncio.Event().wait(),
-                set_trust_policy=lambda _: asyncio.sleep(0),
+                set_trust_policy=self._set_trust_policy,
                 set_compatibility_level=lambda _: asyncio.sleep(0),
             ),
             state,
         )
+
+    async def _set_trust_policy(self, document: bytes) -> bool:
+        if not self.certificates.is_disk_full:
+            self.saved_trust_policy = document
+        return self.saved_trust_policy == document
 
     async def _describe(self) -> NodeDescription:
         return NodeDescription(Hostname="here")
@@ -371,4 +381,31 @@ async def test_full_disk_keeps_the_session_and_manager_addresses_are_saved_later
         harness.clock.advance(10)
         await step_until(lambda: len(harness.file.state.managers) == 2)
 
+    assert len(harness.leader.registrations) == 1
+
+
+async def test_full_disk_keeps_the_session_and_roots_and_policies_are_saved_later() -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER))
+    records = FakeRecords()
+    await harness.access.load(records)
+    harness.certificates.roots = b"roots"  # a changed description would register again
+    harness.certificates.is_disk_full = records.is_failing = True
+    harness.leader.messages.put_nowait(
+        replace(session_message(), has_access_policy=True, trust_policy=b"{}")
+    )
+
+    async with harness.running(ResumeSwarm()) as node:
+        await node.wait_ready()
+        await run_ready_tasks()
+        harness.clock.advance(10)
+        await run_ready_tasks()
+        assert (harness.certificates.saved_roots, harness.saved_trust_policy) == (b"", b"")
+        assert await records.load("access") == {}
+
+        harness.certificates.is_disk_full = records.is_failing = False
+        harness.clock.advance(10)
+        await run_ready_tasks()
+
+    assert (harness.certificates.saved_roots, harness.saved_trust_policy) == (b"roots", b"{}")
+    assert [*await records.load("access")] == [POLICY_KEY]
     assert len(harness.leader.registrations) == 1
