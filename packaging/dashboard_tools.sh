@@ -3,12 +3,9 @@
 # Only development needs them: the built files in skep/dashboard/static are committed.
 set -euo pipefail
 cd "$(dirname "$0")/../skep/dashboard/web"
+. ../../../packaging/install_once.sh
 
-# `make lint` and `make test` may run side by side, and `npm ci` first deletes node_modules.
-if command -v flock >/dev/null; then
-    exec 9<.
-    flock 9
-fi
+lock_directory . # not node_modules, which `npm ci` first deletes
 
 ../../../packaging/system_packages.sh dashboard 9<&-
 if ! node -e 'process.exit(parseInt(process.versions.node) < 18 ? 1 : 0)'; then
@@ -16,9 +13,8 @@ if ! node -e 'process.exit(parseInt(process.versions.node) < 18 ? 1 : 0)'; then
     exit 1
 fi
 
-stamp=node_modules/.skep-installed
-wanted=$(cat package.json package-lock.json | sha256sum)
-[ "$(cat "$stamp" 2>/dev/null)" != "$wanted" ] || exit 0
-echo "Installing skep/dashboard/web/node_modules"
-npm ci --include=dev --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error
-echo "$wanted" >"$stamp"
+install_packages() {
+    echo "Installing skep/dashboard/web/node_modules"
+    npm ci --include=dev --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error
+}
+install_once node_modules "$(cat package.json package-lock.json | sha256sum)" install_packages

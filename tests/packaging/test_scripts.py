@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
+import socket
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -60,3 +63,25 @@ def test_dashboard_tools_ask_only_for_node(bare_path: Path) -> None:
 
     assert result.returncode == 1
     assert "are missing: nodejs npm\n" in result.stderr
+
+
+def test_failed_download_of_the_site_tools_is_explained_and_not_recorded(tmp_path: Path) -> None:
+    (tmp_path / "packaging").mkdir()
+    for name in ("site_tools.sh", "install_once.sh"):
+        shutil.copy(PACKAGING / name, tmp_path / "packaging")
+    (tmp_path / ".venv").symlink_to(sys.prefix)
+
+    with socket.socket() as closed_port:
+        closed_port.bind(("127.0.0.1", 0))
+        registry = f"http://127.0.0.1:{closed_port.getsockname()[1]}"
+        result = subprocess.run(
+            [tmp_path / "packaging/site_tools.sh"],
+            env={"PATH": os.environ["PATH"], "NPM_CONFIG_REGISTRY": registry},
+            capture_output=True, text=True, check=False,
+        )  # fmt: skip
+
+    assert result.returncode == 1
+    (line,) = result.stderr.splitlines()
+    assert line.startswith("Cannot download iframe-worker: ")
+    assert "Connection refused" in line
+    assert [*(tmp_path / "build/iframe-worker").iterdir()] == []
