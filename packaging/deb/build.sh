@@ -137,6 +137,10 @@ add_files
 write_control
 dist=${SKEP_DIST:-dist}
 mkdir -p "$dist"
+# An interrupted build must not leave a truncated package, so the file gets its name last.
+partial=$dist/.$name.$$.partial
+trap 'rm -rf "$work" "$partial"' EXIT
 # The control files stay in gzip, which the client reads on any system.
-dpkg-deb --root-owner-group -Zzstd -z9 --no-uniform-compression --build "$root" "$dist/$name" >/dev/null
+dpkg-deb --root-owner-group -Zzstd -z9 --no-uniform-compression --build "$root" "$partial" >/dev/null
+mv "$partial" "$dist/$name"
 echo "$dist/$name"

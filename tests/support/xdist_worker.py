@@ -1,4 +1,4 @@
-"""A separate address pool and port for each xdist worker, so that parallel tests do not clash."""
+"""A separate name, address pool and port for each xdist worker, so that tests do not clash."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import os
 
 from engine.settings import AddressPool
 
-_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+WORKER_NAME = os.environ.get("PYTEST_XDIST_WORKER", "gw0")
+_WORKER = int(WORKER_NAME.removeprefix("gw"))
 
 # Two daemons that look for a free subnet at the same moment may pick the same one.
 POOL = AddressPool(f"10.{64 + 16 * (_WORKER % 8)}.0.0/12", 18)

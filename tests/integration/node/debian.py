@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import re
 import shutil
 import subprocess
@@ -18,6 +17,7 @@ import pytest
 from tests.integration.node.node import Node
 from tests.integration.node.systemd_machine import SystemdMachine
 from tests.suite.namespaces import machine_network
+from tests.support.xdist_worker import WORKER_NAME
 
 REPOSITORY = Path(__file__).parents[3]
 RELEASES = {"debian12": "bookworm", "debian13": "trixie"}
@@ -41,7 +41,7 @@ def _run(*command: str | Path) -> str:
 def package_for(system: str) -> Path:
     """Build the package of this checkout."""
     # Each worker builds its own, so that no build replaces a file that another test is reading.
-    dist = REPOSITORY / "build/packages" / os.environ.get("PYTEST_XDIST_WORKER", "gw0")
+    dist = REPOSITORY / "build/packages" / WORKER_NAME
     with machine_network():
         return Path(_run("env", f"SKEP_DIST={dist}", "packaging/deb/build.sh", system).split()[-1])
 
