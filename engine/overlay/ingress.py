@@ -349,8 +349,12 @@ def _list_desired_ports(env: OverlayEnv) -> set[Port]:
 
 def reserve_published_ports(env: OverlayEnv) -> dict[Port, SkepError]:
     """Reserve the published ports that are not reserved yet; return the error of each failure."""
+    return _reserve_missing_ports(env, _list_desired_ports(env))
+
+
+def _reserve_missing_ports(env: OverlayEnv, desired: set[Port]) -> dict[Port, SkepError]:
     errors = {}
-    for port in sorted(_list_desired_ports(env) - env.state.published_ports):
+    for port in sorted(desired - env.state.published_ports):
         try:
             reserve_port(env, port)
         except SkepError as error:
@@ -362,10 +366,11 @@ def reserve_published_ports(env: OverlayEnv) -> dict[Port, SkepError]:
 
 def _sync_reservations(env: OverlayEnv) -> None:
     """Reserve the published ports, so that no other program or container on the node binds them."""
-    for port in env.state.published_ports - _list_desired_ports(env):
+    desired = _list_desired_ports(env)
+    for port in env.state.published_ports - desired:
         release_port(env, port)
         env.state.published_ports.discard(port)
-    for (_, number), error in reserve_published_ports(env).items():
+    for (_, number), error in _reserve_missing_ports(env, desired).items():
         log.warning("network.port_not_reserved", port=number, error=error.message)
 
 

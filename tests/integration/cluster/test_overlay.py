@@ -157,6 +157,25 @@ def test_published_port_is_served_on_every_node(swarm: Cluster) -> None:
     wait_until(lambda: not try_http_get(client, manager.address, 8080), "the port to be closed")
 
 
+def test_status_warns_while_a_program_has_a_published_port(swarm: Cluster) -> None:
+    manager, other = swarm[0], swarm[2]
+
+    def list_warnings() -> list[str]:
+        lines = manager.skep("status", check=False).splitlines()
+        return [line for line in lines if "publishes the port 8089/tcp" in line]
+
+    with in_namespace(host_netns(other), lambda: socket.create_server(("", 8089))):
+        create_service(manager, "web", "-p", "8089:80", *HOSTNAME_SERVER)
+        wait_until(list_warnings, "the warning")
+        (warning,) = list_warnings()
+        assert other.hostname in warning
+        assert "port-conflict" in manager.skep("status", "--format", "json", check=False)
+
+    wait_until(lambda: not list_warnings(), "the warning to end")
+    with pytest.raises(OSError, match="in use"):
+        in_namespace(host_netns(other), lambda: socket.create_server(("", 8089)).close())
+
+
 def test_ingress_network_is_recreated_with_another_subnet(swarm: Cluster) -> None:
     """Removal is refused while a service publishes ports; the new network works like the old."""
     manager = swarm[0]
