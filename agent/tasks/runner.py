@@ -188,7 +188,7 @@ class TaskRunner:
             "task.failed",
             task=task_name(self.task),
             container=self._controller.container_id,
-            state=state.value,
+            state=state,
             error=error.message,
         )
         code = error.exit_code if isinstance(error, NonZeroExit) else None

@@ -73,7 +73,7 @@ class Keeper:
 
     def report_unwatched(self, kind: StateKind, reason: str) -> None:
         """Record that the kernel sends no notifications for this kind of state."""
-        log.warning("network.not_watched", part=kind.value, error=reason)
+        log.warning("network.not_watched", part=kind, error=reason)
         message = f"Skep will not notice if another program changes {kind}: {reason}"
         self._unwatched[kind] = NodeProblem(
             reason="network-state-unwatched", message=message, is_error=False
@@ -134,5 +134,5 @@ async def _try_repair(kind: StateKind, repair: Repair) -> RepairResult:
     except SkepError as error:
         return RepairResult(failed={kind.value: error.message})
     except Exception as error:
-        log.exception("network.repair_crashed", part=kind.value)
+        log.exception("network.repair_crashed", part=kind)
         return RepairResult(failed={kind.value: repr(error)})

@@ -37,7 +37,7 @@ async def set_addressing(env: OverlayEnv, addressing: TunnelAddressing) -> None:
     state, errors = env.state, []
     async with state.update_lock:
         if addressing.phase is not state.addressing.phase:
-            log.info("overlay.wireguard_phase_changed", phase=addressing.phase.value)
+            log.info("overlay.wireguard_phase_changed", phase=addressing.phase)
         state.addressing = addressing
         state.addressing_changed.notify()
         for network in list_overlay_networks(env):

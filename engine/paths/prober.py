@@ -141,7 +141,7 @@ class Prober:
         reports = tuple(filter(None, map(self._describe, broken)))
         if reports != state.broken_paths:
             for report in set(reports) - set(state.broken_paths):
-                log.warning("path.broken", address=report.address, fault=report.fault.value)
+                log.warning("path.broken", address=report.address, fault=report.fault)
             state.broken_paths = reports
             state.broken_paths_changed.notify()
         self._ticked.notify()

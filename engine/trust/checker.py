@@ -99,7 +99,7 @@ class ImageChecker:
             else:
                 return []
         name = reference.familiar
-        log.warning("trust.plugin_untrusted", plugin=name, mode=rule.mode.value, reason=problem)
+        log.warning("trust.plugin_untrusted", plugin=name, mode=rule.mode, reason=problem)
         message = self._describe_violation(policy, name, names, rule, problem)
         if rule.mode is TrustMode.REFUSE:
             raise UntrustedImage(message)
@@ -183,7 +183,7 @@ class ImageChecker:
         self, images: ImagesEnv, image: ImageRecord, ref: str, rule: RuleMatch, problem: str
     ) -> None:
         attributes = {"name": ref, "mode": rule.mode.value, "rule": rule.pattern, "reason": problem}
-        log.warning("trust.image_untrusted", image=ref, mode=rule.mode.value, reason=problem)
+        log.warning("trust.image_untrusted", image=ref, mode=rule.mode, reason=problem)
         images.events.publish("image", "untrusted", image.id, attributes, images.event_owner)
 
 

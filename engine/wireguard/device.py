@@ -135,7 +135,7 @@ class Device:
             log.info(
                 "wireguard.route_changed",
                 node_id=status.NodeID,
-                route=status.Route.value,
+                route=status.Route,
                 via=status.Endpoint or status.RelayID,
             )
         self._paths_changed.set()

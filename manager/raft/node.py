@@ -421,7 +421,7 @@ class RaftNode:
                 self.membership.on_elected()
             else:
                 self._stop_replicating()
-            log.info("raft.role", role=soft_state.role.value, term=term, leader=soft_state.leader)
+            log.info("raft.role", role=soft_state.role, term=term, leader=soft_state.leader)
         if ready.read_states:
             self._barriers.on_read_states(ready.read_states, now_s)
 

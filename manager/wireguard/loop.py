@@ -230,7 +230,7 @@ class WireGuardLoop(StatelessController):
             return is_current
 
         if state != cluster.wireguard and await self._store.update(change):
-            log.info("wireguard.phase_changed", phase=state.phase.value)
+            log.info("wireguard.phase_changed", phase=state.phase)
 
 
 def _has_used_wireguard(cluster: Cluster) -> bool:

@@ -10,6 +10,7 @@ import logging
 import os
 import sys
 from datetime import UTC, datetime
+from enum import Enum
 from functools import partial
 from pathlib import Path
 
@@ -51,6 +52,7 @@ def configure_logging(level: str, log_format: str, recent_log: Path | None = Non
         )
     structlog.configure(
         processors=[
+            _unwrap_enums,
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             *([partial(_copy_event, recent_log)] if recent_log else []),
@@ -116,6 +118,13 @@ def _render_for_journal(
     priority = _SYSLOG_PRIORITIES.get(event.pop("level", ""), 6)
     lines = str(_render_plain(logger, method, event)).splitlines()
     return "\n".join(f"<{priority}>{line}" for line in lines)
+
+
+def _unwrap_enums(
+    _logger: object, _method: str, event: structlog.typing.EventDict
+) -> structlog.typing.EventDict:
+    """Replace each enum by its value; the renderers would print its class and name."""
+    return {key: value.value if isinstance(value, Enum) else value for key, value in event.items()}
 
 
 def _escape_values(

@@ -54,9 +54,7 @@ class Runner:
             error = await self._run_phases()
             await self._run.update(lambda tx, operation: self._end(tx, operation, error))
             ended = self._run.operation
-            log.info(
-                "volume.operation_ended", id=ended.id, kind=ended.kind.value, phase=ended.phase
-            )
+            log.info("volume.operation_ended", id=ended.id, kind=ended.kind, phase=ended.phase)
         await finish_cleanups(self._run)
 
     async def _run_phases(self) -> str:

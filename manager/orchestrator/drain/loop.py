@@ -81,7 +81,7 @@ class DrainLoop:
             changes = (partial(_advance, node_id=node_id, now_ns=now_ns) for node_id in due_ids)
             for node in await self._store.batch(changes):
                 if node is not None and node.drain is not None:
-                    log.info("node.drain_advanced", node_id=node.id, state=node.drain.state.value)
+                    log.info("node.drain_advanced", node_id=node.id, state=node.drain.state)
         future_ns = [time_ns for time_ns in deadlines_ns.values() if time_ns > now_ns]
         return (min(future_ns) - now_ns) / SECOND_NS if future_ns else NEVER
 

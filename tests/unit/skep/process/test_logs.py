@@ -7,18 +7,19 @@ import subprocess
 import sys
 
 _LOG = """
-import os, sys, structlog
+import enum, os, sys, structlog
 from skep.process.logs import configure_logging
 stderr = os.fstat(2)
 os.environ["JOURNAL_STREAM"] = f"{stderr.st_dev}:{stderr.st_ino + int(sys.argv[1])}"
 configure_logging("info", "text")
-structlog.get_logger().warning("disk.full", path="/a b")
+Part = enum.Enum("Part", {"DATA": "/a b"})
+structlog.get_logger().warning("disk.full", path=eval(sys.argv[2]))
 """
 
 
-def _log_in_child(offset: str) -> str:
+def _log_in_child(offset: str, path: str = "'/a b'") -> str:
     return subprocess.run(
-        [sys.executable, "-c", _LOG, offset], stderr=subprocess.PIPE, text=True, check=True,
+        [sys.executable, "-c", _LOG, offset, path], stderr=subprocess.PIPE, text=True, check=True,
         env={**os.environ, "PYTHONPATH": os.getcwd()},
     ).stderr  # fmt: skip
 
@@ -32,3 +33,7 @@ def test_other_files_get_time_and_level() -> None:
 
     assert logged[:2] == "20"
     assert "[warning  ] disk.full" in logged
+
+
+def test_enum_is_logged_as_its_value() -> None:
+    assert _log_in_child("0", "Part.DATA") == "<4>disk.full path='/a b'\n"
