@@ -15,7 +15,6 @@ from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api import compatibility as changes
 from skep.api.compatibility import (
     CHANGES,
-    CORRECTIONS,
     NEWEST_LEVEL,
     BehaviorChange,
     CompatibilityLevel,
@@ -27,6 +26,7 @@ from skep.api.labels.table.http import HTTP_RETRY, HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.services import Service, ServiceSpec
+from skep.api.types.stacks import StackDefaults
 
 _MAX_LISTED_SERVICES = 10
 _V0_2_SCHEMA = 2
@@ -35,16 +35,16 @@ _V0_2_SCHEMA = 2
 class CompatibilityInfo(Struct, frozen=True, kw_only=True):
     """The compatibility level of a node, and the objects that behaviour changes may affect.
 
-    supports_levels:  whether the target release can keep old behaviour (has compatibility levels).
-    services:    the swarm's services; None if this node cannot list them.
-    lists_corrections:  whether to list bug fixes too; true for an upgrade from 0.3.0 or older.
+    running:   the newest level of the release that runs; None to assume that of `level`.
+    target:    the newest level of the release that will run.
+    services:  the swarm's services; None if this node cannot list them.
     """
 
     level: CompatibilityLevel
-    supports_levels: bool = True
+    running: CompatibilityLevel | None = None
+    target: CompatibilityLevel = NEWEST_LEVEL
     is_in_swarm: bool = True
     services: Sequence[Service] | None = None
-    lists_corrections: bool = False
 
 
 def _has_rollouts(spec: ServiceSpec) -> bool:
@@ -107,36 +107,42 @@ _PREDICATE_BY_CHANGE: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
 
 
 def check_behavior_changes(info: CompatibilityInfo) -> Iterator[UpgradeFinding]:
-    """List the behaviour changes newer than the compatibility level, and the affected services.
+    """List the changes that wait for the level or come with the upgrade, and affected services.
 
     A change is listed even if no existing service is affected, because it may affect services
     that scripts create later.
     """
-    newer_changes = [
+    known = [
         change
         for change in CHANGES
-        if change.is_newer_than(info.level)
-        and (info.is_in_swarm or not change.needs_swarm)
-        # 0.3.0 is the only release that has behaviour changes but no compatibility levels.
-        and (info.supports_levels or change.level is CompatibilityLevel.V0_3)
+        if not change.is_newer_than(info.target) and (info.is_in_swarm or not change.needs_swarm)
     ]
-    deferred = [change for change in newer_changes if change.is_gated and info.supports_levels]
+    # 0.3.0 is the only release that has behaviour changes but no compatibility levels.
+    has_levels = CompatibilityLevel.V0_3.is_below(info.target)
+    deferred = [change for change in known if has_levels and change.is_disabled_at(info.level)]
+    applied = [
+        change
+        for change in known
+        if change.is_newer_than(info.running or info.level) and not (has_levels and change.is_gated)
+    ]
     if deferred:
         yield UpgradeFinding(
             f"The compatibility level is {info.level}. These changes wait for "
-            f"`skep compatibility set {NEWEST_LEVEL}`:"
+            f"`skep compatibility set {info.target}`:"
         )
         yield from (_describe_change(change, info) for change in deferred)
-    if len(deferred) < len(newer_changes):
-        yield UpgradeFinding(f"These changes since {info.level} apply with the upgrade:")
-        yield from (
-            _describe_change(change, info) for change in newer_changes if change not in deferred
+    for level in CompatibilityLevel:
+        if of_release := [change for change in applied if change.level is level]:
+            noun = "changes" if level is CompatibilityLevel.V0_3 else "corrections"
+            yield UpgradeFinding(f"These {noun} since {level.previous} apply with the upgrade:")
+            yield from (_describe_change(change, info) for change in of_release)
+    if any(change.per_stack for change in deferred) and changes.DEFAULTS_OF_NEW_STACKS in known:
+        yield UpgradeFinding(
+            f"The compatibility level stays at {info.level}, so a new stack gets the defaults "
+            f"{StackDefaults.from_level(info.level)} unless you add `--defaults`. Existing stacks "
+            "keep theirs."
         )
-    if info.lists_corrections:
-        yield UpgradeFinding("These corrections since 0.3.0 apply with the upgrade:")
-        corrections = (fix for fix in CORRECTIONS if info.is_in_swarm or not fix.needs_swarm)
-        yield from (_describe_change(change, info) for change in corrections)
-    if newer_changes and info.is_in_swarm and info.services is None:
+    if (deferred or applied) and info.is_in_swarm and info.services is None:
         yield UpgradeFinding("Run this on a manager with a quorum to see the affected services.")
 
 

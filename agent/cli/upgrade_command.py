@@ -41,7 +41,12 @@ from agent.core.upgrade import (
 )
 from agent.startup.origin import read_origin
 from engine.settings import Settings
-from skep.api.compatibility import Compatibility, CompatibilityLevel, get_level_of_release
+from skep.api.compatibility import (
+    Compatibility,
+    CompatibilityLevel,
+    get_level_of_release,
+    get_newest_level,
+)
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
 from skep.api.types.services import Service
@@ -160,21 +165,17 @@ def _run_checks(
             yield from check_tcp_clients(command_line, running_version)
     swarm = info.get("Swarm") or {}
     yield from _check_swarm(socket, swarm, release)
-    schema_of_0_3 = max_schema_of_release(CompatibilityLevel.V0_3)
-    if release.schema >= schema_of_0_3:
-        supports_levels = release.schema > schema_of_0_3
-        is_running_newer_than_0_3 = running_version not in ("", "0.1.0", "0.2.0", "0.3.0")
-        is_manager = bool(swarm.get("ControlAvailable"))
-        is_member = swarm.get("LocalNodeState", "inactive") != "inactive"
-        yield from check_behavior_changes(
-            CompatibilityInfo(
-                level=_find_level(socket, root, running_version, is_manager=is_manager),
-                supports_levels=supports_levels,
-                is_in_swarm=is_member if info else (root / "swarm/node.json").exists(),
-                services=_fetch_services(socket) if is_manager else None,
-                lists_corrections=supports_levels and not is_running_newer_than_0_3,
-            )
+    is_manager = bool(swarm.get("ControlAvailable"))
+    is_member = swarm.get("LocalNodeState", "inactive") != "inactive"
+    yield from check_behavior_changes(
+        CompatibilityInfo(
+            level=_find_level(socket, root, running_version, is_manager=is_manager),
+            running=get_newest_level(running_version) if running_version else None,
+            target=get_newest_level(MIN_RELEASE_BY_SCHEMA.get(release.schema, release.version)),
+            is_in_swarm=is_member if info else (root / "swarm/node.json").exists(),
+            services=_fetch_services(socket) if is_manager else None,
         )
+    )
 
 
 def _find_level(

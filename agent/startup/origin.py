@@ -39,6 +39,16 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     compatibility_level: CompatibilityLevel = CompatibilityLevel.V0_3
 
 
+class _OriginFile(Origin, frozen=True, kw_only=True):
+    """The content of origin.json.
+
+    Release 0.4.0 would discard the whole file for a level that it does not know. So
+    `compatibility_level` is at most 0.4.0, and `newer_level` holds a later one, as text.
+    """
+
+    newer_level: str = ""
+
+
 NEW_ORIGIN: Final = Origin(compatibility_level=NEWEST_LEVEL)
 """The origin of a data root created by this release."""
 # The origin of a data root created by 0.2.0. As the most restrictive, it is also the fallback.
@@ -53,7 +63,7 @@ def read_origin(data_root: Path) -> Origin:
         roots = [data_root, *_list_remapped_roots(data_root)]
         for root in roots:
             with suppress(FileNotFoundError):
-                return msgspec.json.decode((root / _FILE).read_bytes(), type=Origin)
+                return _decode((root / _FILE).read_bytes())
         if any((root / "build").exists() for root in roots):  # 0.2.0 always creates this directory
             return _STRICT_ORIGIN
         # An engine-id file without that directory means that 0.1.0 created the data root.
@@ -66,7 +76,7 @@ def read_origin(data_root: Path) -> Origin:
 
 def write_origin(data_root: Path, origin: Origin) -> None:
     """Write origin.json. A failure is only logged; the next startup uses `_STRICT_ORIGIN`."""
-    path, content = data_root / _FILE, msgspec.json.encode(origin)
+    path, content = data_root / _FILE, _encode(origin)
     try:
         if not path.exists() or path.read_bytes() != content:
             replace_file(path, content)
@@ -85,7 +95,7 @@ async def set_node_level(settings: LiveSettings, level: CompatibilityLevel) -> N
 
     def write() -> None:
         origin = msgspec.structs.replace(read_origin(data_root), compatibility_level=level)
-        replace_file(data_root / _FILE, msgspec.json.encode(origin))
+        replace_file(data_root / _FILE, _encode(origin))
 
     try:
         await asyncio.to_thread(write)
@@ -101,13 +111,31 @@ async def follow_cluster_level(settings: LiveSettings, name: str) -> None:
     """
     if not name:
         return
-    level = CompatibilityLevel(name) if name in [*CompatibilityLevel] else NEWEST_LEVEL
+    level = _parse_level(name)
     if level is not settings.compatibility_level:
         try:
             await set_node_level(settings, level)
         except Internal as error:  # apply it anyway; the managers resend it after a restart
             settings.compatibility_level = level
             log.warning("daemon.origin_not_recorded", error=error.message)
+
+
+def _parse_level(name: str) -> CompatibilityLevel:
+    return CompatibilityLevel(name) if name in [*CompatibilityLevel] else NEWEST_LEVEL
+
+
+def _encode(origin: Origin) -> bytes:
+    fields = msgspec.structs.asdict(origin)
+    if CompatibilityLevel.V0_4.is_below(level := origin.compatibility_level):
+        fields |= {"compatibility_level": CompatibilityLevel.V0_4, "newer_level": level}
+    return msgspec.json.encode(fields)
+
+
+def _decode(content: bytes) -> Origin:
+    fields = msgspec.structs.asdict(msgspec.json.decode(content, type=_OriginFile))
+    if newer_level := fields.pop("newer_level"):
+        fields["compatibility_level"] = _parse_level(newer_level)
+    return Origin(**fields)
 
 
 def _list_remapped_roots(data_root: Path) -> list[Path]:

@@ -33,9 +33,9 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.rollouts import active_rollout, is_latest_update, stable_service
 from manager.state.queries.scopes import find_scope
-from manager.state.queries.stacks import has_new_defaults
+from manager.state.queries.stacks import has_stack_default
 from manager.state.queries.task_state import is_refused_by_scheduler
-from skep.api.compatibility import DRAIN_ORDER
+from skep.api.compatibility import DRAIN_ORDER, SAFE_UPDATES
 from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
 
 DEFAULT_HISTORY_LIMIT = 5
@@ -66,7 +66,7 @@ def build_service_view(
     has_dependencies = DEPENDS_ON.is_set(service.spec.Labels) and not service.is_removed
     wait = find_wait(view, service)
     held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
-    uses_new_defaults = has_new_defaults(view, service.spec)
+    uses_new_defaults = has_stack_default(view, service.spec, SAFE_UPDATES)
     uses_safe_updates = uses_new_defaults or is_rolling_back_immediately(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     return ServiceView(

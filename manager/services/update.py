@@ -71,7 +71,7 @@ from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.secret_versions import describe_older_versions
-from manager.state.queries.stacks import has_new_defaults
+from manager.state.queries.stacks import has_stack_default
 from manager.state.refs import resolve_service
 from manager.state.versions import effective_version
 from manager.trust.admission import ImageChange
@@ -84,6 +84,7 @@ from skep.api.cluster_errors import (
     ServiceRename,
     StaleVersion,
 )
+from skep.api.compatibility import SAFE_UPDATES
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.labels.tasks import has_same_tasks
@@ -122,7 +123,7 @@ async def update_service(
     """
     sent = _restore_hidden_values(env, ref, version, spec)
     spec = normalize_spec(sent)
-    if has_new_defaults(env.store.view(), spec):
+    if has_stack_default(env.store.view(), spec, SAFE_UPDATES):
         spec = keep_unset_order(spec, sent)
     matches = env.store.view().services.lookup(ref)
     stored = _list_stored_specs(matches)

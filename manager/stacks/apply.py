@@ -34,13 +34,18 @@ from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.secret_versions import get_original_name, is_older_version
 from manager.state.queries.stacks import list_services
-from manager.upgrades.core.features import HOTFIXES, STACK_DEFAULTS, FeatureUnavailable
+from manager.upgrades.core.features import (
+    HOTFIXES,
+    FeatureUnavailable,
+    check_stack_defaults,
+)
+from skep.api.compatibility import COMPOSE_SERVICES, JOB_ATTEMPTS, KEPT_FORCE_UPDATE
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
 from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
-from skep.api.types.stacks import StackDefaults, StackDeployRequest
+from skep.api.types.stacks import StackDeployRequest
 
 
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
@@ -49,14 +54,14 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     Objects that are not in the spec are marked for pruning, but not removed yet.
     """
     spec = request.Spec
-    if request.Defaults is StackDefaults.V0_4 and changeset.tx.schema < STACK_DEFAULTS.schema:
-        raise FeatureUnavailable(STACK_DEFAULTS)
+    if request.Defaults is not None:
+        check_stack_defaults(request.Defaults, changeset.tx.schema)
     if (request.Replace or request.SkipCanary) and changeset.tx.schema < HOTFIXES.schema:
         raise FeatureUnavailable(HOTFIXES)
     if running := find_replaced(changeset.tx, request):
         changeset.replaced = with_rotated_baseline(changeset.tx, running)
     changeset.defaults = request.Defaults or changeset.defaults
-    if changeset.defaults is StackDefaults.V0_4:
+    if changeset.defaults.includes(JOB_ATTEMPTS):
         request = replace(request, Spec=disable_gate_restarts(request.Spec))
     if stopped := prepare_volume_claims(changeset, request.Spec.Services, prunes=request.Prune):
         services = [*request.Spec.Services, *stopped]
@@ -90,10 +95,10 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     """
     spec = request.Spec
     changeset.restores_secrets = request.RestoreSecrets
-    if request.Project is not None and changeset.defaults is StackDefaults.V0_4:
+    if request.Project is not None and changeset.defaults.includes(COMPOSE_SERVICES):
         check_project(request.Project)
         changeset.project = request.Project
-    elif changeset.project is not None and changeset.defaults is StackDefaults.V0_4:
+    elif changeset.project is not None and changeset.defaults.includes(COMPOSE_SERVICES):
         changeset.warnings.append(
             f"stack {changeset.stack} was deployed by a newer `skep`. This client may give its "
             "services other folders and files, and shows no hazards: upgrade it"
@@ -125,7 +130,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
         spec = with_current_secrets_and_configs(changeset.tx, saved.spec)
         current = changeset.tx.services.find(name=spec.Name)
         check_image_exists(changeset.tx, current or Service(id="", owner=changeset.stack), spec)
-        if current is not None and changeset.defaults is not StackDefaults.V0_3:
+        if current is not None and changeset.defaults.includes(KEPT_FORCE_UPDATE):
             # Keep the current ForceUpdate: restoring it would needlessly restart tasks.
             force_update = current.spec.TaskTemplate.ForceUpdate
             spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=force_update))

@@ -53,10 +53,10 @@ from manager.orchestrator.core.overlap import check_overlap, find_exclusive_sour
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
 from manager.state.queries.stacks import list_services
+from skep.api.compatibility import VOLUME_HOMES
 from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
-from skep.api.types.stacks import StackDefaults
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def prepare_volume_claims(
     tx, stack = changeset.tx, changeset.stack
     was_pinned, pins_volumes = (
         has_auto_claims(tx, stack),
-        changeset.defaults is not StackDefaults.V0_3,
+        changeset.defaults.includes(VOLUME_HOMES),
     )
     stored = {service.spec.Name: service.spec for service in list_services(tx, stack)}
     declared = {spec.Name: _with_default_mode(spec) for spec in specs}
@@ -120,7 +120,7 @@ def prepare_volume_claims(
 
 def check_new_services(changeset: Changeset) -> None:
     """Reject new services whose rollout strategy cannot work. Call this after the writes."""
-    tx, pins_volumes = changeset.tx, changeset.defaults is not StackDefaults.V0_3
+    tx, pins_volumes = changeset.tx, changeset.defaults.includes(VOLUME_HOMES)
     for service in filter(None, map(tx.services.get, changeset.created_ids)):
         with changeset.attempt("service", service.spec.Name):
             consumer = build_consumer(service.spec, changeset.stack, has_auto_claims=pins_volumes)
@@ -131,7 +131,7 @@ def _iter_stack_hazards(
     changeset: Changeset, change: _ServiceChanges, specs: Sequence[ServiceSpec]
 ) -> Iterator[Hazard]:
     tx, stack = changeset.tx, changeset.stack
-    if changeset.defaults is not StackDefaults.V0_3:
+    if changeset.defaults.includes(VOLUME_HOMES):
         yield from iter_global_hazards(tx, specs, change.after)
         yield from iter_old_node_hazards(tx, stack, change.after)
         if change.enables_pinning and change.before:

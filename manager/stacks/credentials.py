@@ -43,6 +43,7 @@ from manager.state.queries.secret_versions import (
     list_older_versions,
 )
 from manager.state.queries.stacks import find_latest
+from skep.api.compatibility import KEPT_SECRETS
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
@@ -50,7 +51,7 @@ from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
-from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest
+from skep.api.types.stacks import DeployState, StackDeployRequest
 
 _DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 
@@ -196,7 +197,9 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
         remedy = "add --keep-secrets to keep the present value"
         if changeset.restores_secrets:
             remedy = "replace --restore-secrets with --keep-secrets to keep the present value"
-        elif changeset.defaults is StackDefaults.V0_3 and not find_in_progress(tx, changeset.stack):
+        elif not (
+            changeset.defaults.includes(KEPT_SECRETS) or find_in_progress(tx, changeset.stack)
+        ):
             remedy += "; a deploy with --defaults 0.4.0 makes that the stack's default"
         elif _has_rotation_failed(changeset, current, new.spec.Data):
             message = (
@@ -292,7 +295,7 @@ def _is_env_file(tx: Transaction, current: Secret) -> bool:
 
 def _should_keep_secrets(changeset: Changeset) -> bool:
     if changeset.restores_secrets is None:
-        return changeset.defaults is not StackDefaults.V0_3
+        return changeset.defaults.includes(KEPT_SECRETS)
     return not changeset.restores_secrets
 
 

@@ -44,6 +44,7 @@ from skep.api.access.principal import Principal
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import CAREFUL_PLANS
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
 from skep.api.labels.table.rollouts import ROLLOUT_BAKE
 from skep.api.labels.table.services import BUILT_FROM
@@ -51,7 +52,6 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     StackChange,
-    StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
@@ -303,7 +303,7 @@ def _compute_plan_id(changeset: Changeset, request: StackDeployRequest) -> str:
     # The change that creates a service lists no fields, so add the source of each built image.
     # With the newer defaults, add the whole spec.
     content += "".join(BUILT_FROM.read(spec.Labels) for spec in request.Spec.Services).encode()
-    if changeset.defaults is StackDefaults.V0_3:
+    if not changeset.defaults.includes(CAREFUL_PLANS):
         return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
     new_names = {c.Name for c in changeset.changes if (c.Kind, c.Action) == ("service", "create")}
     new_specs = [spec for spec in request.Spec.Services if spec.Name in new_names]

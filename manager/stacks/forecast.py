@@ -41,10 +41,11 @@ from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_state import is_active
+from skep.api.compatibility import CAREFUL_PLANS, SAFE_UPDATES, VOLUME_HOMES
 from skep.api.types.claims import describe_outside_writer
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import UpdateState
-from skep.api.types.stacks import StackChange, StackDefaults, TaskForecast
+from skep.api.types.stacks import StackChange, TaskForecast
 from skep.process.printable import sanitize_line
 
 _START_FIRST_HINT: Final = "`order: start-first` under `deploy.{config}`"
@@ -56,7 +57,7 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
     tx = changeset.tx
     forecasts = _simulate_scheduling(changeset)
     changeset.hazards += list_downtime_hazards(changeset, forecasts)
-    if changeset.defaults is not StackDefaults.V0_3:
+    if changeset.defaults.includes(CAREFUL_PLANS):
         changeset.hazards += list_outage_hazards(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
         active_count = sum(map(is_active, tx.tasks.by(service=service.id)))
@@ -73,7 +74,7 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
     placed: list[Task] = []
     services = [tx.services.require(watched.id) for watched in changeset.watched]
     forecasts = forecast_tasks(tx, services, placed.append)
-    if changeset.defaults is StackDefaults.V0_3:  # newer defaults pin all data to a node
+    if not changeset.defaults.includes(VOLUME_HOMES):  # newer defaults pin all data to a node
         kept = [s for s in list_services(tx, changeset.stack) if s.id not in changeset.pruned_ids]
         changeset.hazards += list_data_hazards(tx, kept, placed)
     else:
@@ -183,7 +184,7 @@ def _explain_downtime(
     if conflict := explain_conflict(tx, service) or (
         source and f"it writes to the volume {source}"
     ):
-        pins_volumes = changeset.defaults is StackDefaults.V0_4
+        pins_volumes = changeset.defaults.includes(VOLUME_HOMES)
         remedy = "deploy when a short gap does no harm"
         # Suggest the label only for named volumes: an anonymous volume cannot be labelled.
         names = {mount.Source for mount in list_mounts(service.spec.TaskTemplate)}
@@ -196,7 +197,7 @@ def _explain_downtime(
         return f"because {conflict}", remedy
     remedy = f"if two of its tasks may run at once, add {start_first}"
     reason = explain_no_overlap(tx, service)
-    if not reason and changeset.defaults is StackDefaults.V0_3:
+    if not reason and not changeset.defaults.includes(SAFE_UPDATES):
         return "by the stack's defaults", f"deploy with `--defaults 0.4.0`, or add {start_first}"
     return f"because {reason or 'its rollback order is stop-first'}", remedy
 

@@ -33,12 +33,12 @@ from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
 from manager.state.queries.secret_versions import T, get_current_since_ns, get_original_name
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
+from skep.api.compatibility import IMAGE_PHASE
 from skep.api.labels.table.services import Condition
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import (
     DeployPhase,
     PlannedPhase,
-    StackDefaults,
     StackDeployRequest,
     StackSpec,
 )
@@ -68,7 +68,7 @@ def divide_into_steps(
     running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
     running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
     steps = order_steps(graph, [*changed, *(job.spec.Name for job in running)])
-    if not baseline.services and (len(steps) == 1 or changeset.defaults is StackDefaults.V0_3):
+    if not baseline.services and (len(steps) == 1 or not changeset.defaults.includes(IMAGE_PHASE)):
         # Write everything at once: no earlier release is at risk, and scripts expect the services
         # to exist as soon as the deploy returns.
         return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
@@ -127,7 +127,7 @@ def simulate_steps(tx: Transaction, revision: StackRevision) -> list[str]:
 def _plan_image_step(
     changeset: Changeset, services: Iterable[Service], baseline: StackSnapshot
 ) -> list[DeployStep]:
-    if changeset.defaults is StackDefaults.V0_3:
+    if not changeset.defaults.includes(IMAGE_PHASE):
         return []
     old_images = {name: get_image(saved.spec) for name, saved in baseline.services.items()}
     new = [s for s in services if get_image(s.spec) != old_images.get(s.spec.Name)]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from fastapi import APIRouter, Depends, Request
+from msgspec.structs import replace
 
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import DIFF_QUERY, Query, body, get_cluster_env
@@ -16,6 +17,7 @@ from manager.stacks.service_rollback import plan_service_rollback
 from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
 from manager.tasks.index_cache import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.compatibility import limit_level_for_client
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
@@ -23,6 +25,7 @@ from skep.api.http.principals import get_principal, get_rights
 from skep.api.types.revisions import RevisionDiff, ServiceRollbackPlan
 from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
 from skep.api.types.stacks import (
+    StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackHistoryEntry,
@@ -36,6 +39,10 @@ from skep.api.types.stacks import (
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 _BuildEnv = Annotated[BuildPlanEnv, Depends(get_cluster_env)]
 
+_ResultT = TypeVar(
+    "_ResultT", StackStatus, StackSettings, StackPlan, StackRollbackPlan, StackDeployResponse
+)
+
 router = APIRouter()
 
 _DeployBody = Annotated[StackDeployRequest, body(StackDeployRequest)]
@@ -45,16 +52,18 @@ _REVISION_QUERY = {"revision": (int, "The revision to show, instead of the newes
 
 
 @router.get("/stacks", openapi_extra=describe(list[StackStatus]))
-async def get_stacks(env: Env) -> JsonResponse:
+async def get_stacks(env: Env, request: Request) -> JsonResponse:
     """List stacks."""
-    return JsonResponse(list_stacks(env))
+    return JsonResponse([_limit_defaults(request, stack) for stack in list_stacks(env)])
 
 
 @router.get("/stacks/{name}", openapi_extra=describe(StackStatus, query=_REVISION_QUERY))
-async def get_stack(name: str, env: Env, indexes: Indexes, query: Query) -> JsonResponse:
+async def get_stack(
+    name: str, env: Env, indexes: Indexes, query: Query, request: Request
+) -> JsonResponse:
     """Show a stack's services, and the progress or result of its deploy."""
     number = query.integer("revision", 0)
-    return JsonResponse(await report_stack(env, name, number, indexes))
+    return JsonResponse(_limit_defaults(request, await report_stack(env, name, number, indexes)))
 
 
 @router.get("/stacks/{name}/revisions", openapi_extra=describe(list[StackHistoryEntry]))
@@ -64,9 +73,11 @@ async def get_stack_revisions(name: str, env: Env) -> JsonResponse:
 
 
 @router.get("/stacks/{name}/settings", openapi_extra=describe(StackSettings))
-async def get_stack_settings(name: str, env: Env) -> JsonResponse:
+async def get_stack_settings(name: str, env: Env, request: Request) -> JsonResponse:
     """Show the defaults and the project of a stack, or those that a new stack would get."""
-    return JsonResponse(get_settings(await env.store.read_current(), name))
+    return JsonResponse(
+        _limit_defaults(request, get_settings(await env.store.read_current(), name))
+    )
 
 
 @router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))
@@ -79,10 +90,12 @@ async def get_stack_diff(name: str, env: Env, query: Query, request: Request) ->
 
 
 @router.post("/stacks/{name}/plan", openapi_extra=describe(StackPlan))
-async def post_stack_plan(name: str, env: Env, deploy: _DeployBody) -> JsonResponse:
+async def post_stack_plan(
+    name: str, env: Env, request: Request, deploy: _DeployBody
+) -> JsonResponse:
     """Show the changes and errors of a deploy, without changing anything."""
     _check_name(name, deploy)
-    return JsonResponse(await plan_stack(env, deploy))
+    return JsonResponse(_limit_defaults(request, await plan_stack(env, deploy)))
 
 
 @router.post("/stacks/{name}/builds/plan", openapi_extra=describe(list[PlannedBuild]))
@@ -98,7 +111,7 @@ async def post_stack_deploy(
     """Start a deploy: 400 with all errors if the stack is invalid, 409 during another deploy."""
     _check_name(name, deploy)
     response = await deploy_stack(env, deploy, get_principal(request.scope))
-    return JsonResponse(response)
+    return JsonResponse(_limit_defaults(request, response))
 
 
 @router.post("/stacks/{name}/rollback", openapi_extra=describe(StackDeployResponse))
@@ -107,19 +120,29 @@ async def post_stack_rollback(
 ) -> JsonResponse:
     """Deploy an earlier revision again, or undo the deploy in progress."""
     response = await roll_back_stack(env, name, rollback, get_principal(request.scope))
-    return JsonResponse(response)
+    return JsonResponse(_limit_defaults(request, response))
 
 
 @router.post("/stacks/{name}/rollback/plan", openapi_extra=describe(StackRollbackPlan))
-async def post_stack_rollback_plan(name: str, env: Env, rollback: _RollbackBody) -> JsonResponse:
+async def post_stack_rollback_plan(
+    name: str, env: Env, request: Request, rollback: _RollbackBody
+) -> JsonResponse:
     """Show the changes, hazards and errors of a rollback, without changing anything."""
-    return JsonResponse(await plan_rollback(env, name, rollback))
+    return JsonResponse(_limit_defaults(request, await plan_rollback(env, name, rollback)))
 
 
 @router.post("/services/{ref}/revisions/{number}/plan", openapi_extra=describe(ServiceRollbackPlan))
 async def post_service_rollback_plan(ref: str, number: int, env: Env) -> JsonResponse:
     """Show the changes and hazards of a service's rollback, without changing anything."""
     return JsonResponse(await plan_service_rollback(env, ref, number))
+
+
+def _limit_defaults(request: Request, result: _ResultT) -> _ResultT:
+    """Return a result with defaults that the client can decode."""
+    if result.Defaults is None:
+        return result
+    level = limit_level_for_client(result.Defaults.level, request.headers.get("user-agent", ""))
+    return replace(result, Defaults=StackDefaults.from_level(level))
 
 
 def _check_name(name: str, deploy: StackDeployRequest) -> None:

@@ -31,13 +31,14 @@ from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.cluster_errors import ReferencesMissing
+from skep.api.compatibility import SAFE_UPDATES
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.table.services import SCHEDULE, Condition
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import FieldChange, StackDefaults
+from skep.api.types.stacks import FieldChange
 from skep.api.types.tasks import Placement
 
 
@@ -50,7 +51,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     service = _find_service(changeset, saved.spec.Name)
     spec = replace(saved.spec, Labels=changeset.with_namespace(saved.spec.Labels))
     spec = normalize_spec(with_current_secrets_and_configs(tx, spec))
-    if changeset.defaults is StackDefaults.V0_4:
+    if changeset.defaults.includes(SAFE_UPDATES):
         spec = keep_unset_order(spec, saved.spec)
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
     spec = normalize_labels(spec, stored)

@@ -33,7 +33,12 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.secret_versions import get_original_name, is_older_version
-from manager.state.queries.stacks import find_latest, list_referring_revisions, list_services
+from manager.state.queries.stacks import (
+    find_latest,
+    get_defaults,
+    list_referring_revisions,
+    list_services,
+)
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
 from skep.api.types.stacks import DeployState, FailedTask, WatchState
@@ -65,6 +70,7 @@ def start_revision(
             summary="changed by other commands",
             state=DeployState.DEPLOYED,
             snapshot=baseline,
+            defaults=get_defaults(tx, stack),
             progress_ns=tx.now_ns,
         )
         add_revision(tx, drift_revision)

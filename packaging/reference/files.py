@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from reference import commands, labels, man_page, metrics, operations, options
+from reference import changes, commands, labels, man_page, metrics, operations, options
 
 ROOT = Path(__file__).parents[2]
 _MAN_PAGE = "packaging/skep.1"
+_UPGRADE_NOTES = "docs/reference/upgrade-notes.md"
 
 
 def _add_notice(format_page: Callable[[], str], source: str) -> Callable[[], str]:
@@ -23,6 +24,9 @@ FILES: Mapping[str, Callable[[], str]] = {
     "docs/reference/metrics.md": _add_notice(metrics.format_page, "the collectors of metrics"),
     "docs/reference/operations.md": _add_notice(operations.format_page, "skep/api/access/table.py"),
     "docs/reference/options.md": _add_notice(options.format_page, "agent/startup/options.py"),
+    _UPGRADE_NOTES: lambda: changes.update_page(
+        (ROOT / _UPGRADE_NOTES).read_text(encoding="utf-8")
+    ),
     _MAN_PAGE: lambda: man_page.update_page((ROOT / _MAN_PAGE).read_text(encoding="utf-8")),
 }
 """Maps each file's path to the function that returns its text."""

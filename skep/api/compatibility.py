@@ -1,13 +1,19 @@
 """Compatibility levels, and the table of changes between releases that can affect scripts.
 
 An upgraded cluster stays at the level of its previous release until an operator changes the level.
-A gated change applies only at or above the level that introduced it. The code,
-`skep upgrade --check` and docs/reference/upgrade-notes.md all take the changes from this table.
+A gated change applies only at or above the level that introduced it. The level alone selects
+behaviour: the schema of the cluster's state only says what the managers can store. A stack records
+the level at which it was created, as its `StackDefaults`, and changes `per_stack` follow that one.
+
+The code, `skep upgrade --check`, the plan of `skep cluster upgrade` and the manual all take the
+changes from this table. To add one, write its row above `CHANGES`, and run `make reference`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from enum import StrEnum
+from functools import partial
 from typing import Final
 
 from msgspec import Struct
@@ -21,9 +27,15 @@ class CompatibilityLevel(StrEnum):
     V0_4 = "0.4.0"
     V0_5 = "0.5.0"
 
+    @property
+    def previous(self) -> CompatibilityLevel:
+        """The level before this one; the oldest level is its own."""
+        levels: list[CompatibilityLevel] = [*CompatibilityLevel]
+        return levels[max(levels.index(self) - 1, 0)]
+
     def is_below(self, other: CompatibilityLevel) -> bool:
         """Return whether this level is older than another."""
-        levels = [*CompatibilityLevel]
+        levels: list[CompatibilityLevel] = [*CompatibilityLevel]
         return levels.index(self) < levels.index(other)
 
 
@@ -43,6 +55,8 @@ class BehaviorChange(Struct, frozen=True):
         `after` forms a sentence.
     is_gated:  whether older levels keep the old behaviour. If False, the change always applies.
     needs_swarm:  the change does not affect nodes outside a swarm.
+    level:  that of the release which made the change.
+    per_stack:  the level that a stack has recorded decides, and not the cluster's.
     """
 
     subject: str
@@ -51,6 +65,7 @@ class BehaviorChange(Struct, frozen=True):
     is_gated: bool = True
     needs_swarm: bool = True
     level: CompatibilityLevel = CompatibilityLevel.V0_3
+    per_stack: bool = False
 
     def describe(self) -> str:
         """Describe the old and new behaviour on one line, since `after` may refer to `before`."""
@@ -70,22 +85,41 @@ def get_level_of_release(version: str) -> CompatibilityLevel:
     return CompatibilityLevel.V0_2 if version in ("0.1.0", "0.2.0") else CompatibilityLevel.V0_3
 
 
+def get_newest_level(version: str) -> CompatibilityLevel:
+    """Return the newest level that a release of Skep knows; `NEWEST_LEVEL` for a later release."""
+    release = "0.2.0" if version == "0.1.0" else f"{version.rpartition('.')[0]}.0"
+    return CompatibilityLevel(release) if release in [*CompatibilityLevel] else NEWEST_LEVEL
+
+
 def limit_level_for_client(level: CompatibilityLevel, user_agent: str) -> CompatibilityLevel:
     """Return the level to report to a client: a `skep` command cannot decode a later release's.
 
     The command of 0.4.0 sends `skep`, and later ones send `skep/VERSION`.
     """
     product, _, version = user_agent.partition("/")
-    release = f"{version.rpartition('.')[0]}.0" if version else CompatibilityLevel.V0_4
-    if product != "skep" or release not in [*CompatibilityLevel]:
-        return level
-    newest_known = CompatibilityLevel(release)
-    return newest_known if newest_known.is_below(level) else level
+    newest = get_newest_level(version or CompatibilityLevel.V0_4)
+    return newest if product == "skep" and newest.is_below(level) else level
 
 
-def _ungated(subject: str, before: str, after: str, *, needs_swarm: bool = True) -> BehaviorChange:
+def _ungated(
+    subject: str,
+    before: str,
+    after: str,
+    *,
+    needs_swarm: bool = True,
+    level: CompatibilityLevel = CompatibilityLevel.V0_3,
+) -> BehaviorChange:
     """Return a change that applies at every compatibility level."""
-    return BehaviorChange(subject, before, after, is_gated=False, needs_swarm=needs_swarm)
+    return BehaviorChange(
+        subject, before, after, is_gated=False, needs_swarm=needs_swarm, level=level
+    )
+
+
+_corrected_in_0_4: Final = partial(_ungated, level=CompatibilityLevel.V0_4)
+_corrected_in_0_5: Final = partial(_ungated, level=CompatibilityLevel.V0_5)
+_stack_default_of_0_4: Final = partial(
+    BehaviorChange, level=CompatibilityLevel.V0_4, per_stack=True
+)
 
 
 ROLLOUT_STATES: Final = BehaviorChange(
@@ -250,6 +284,95 @@ ROTATION_GATES: Final = BehaviorChange(
     level=CompatibilityLevel.V0_4,
 )
 
+COMPOSE_RULES: Final = _stack_default_of_0_4(
+    "a new stack's file without Compose-only syntax",
+    "is read by Docker's rules, so quotes, `$` and `#` in an `env_file` are part of the value",
+    "is read by Compose's rules, unless it is written for a swarm",
+)
+COMPOSE_SERVICES: Final = _stack_default_of_0_4(
+    "a stack's service without `restart`, `ports` or labels of a server that exits with 0",
+    "is restarted",
+    "has done its work",
+)
+_OTHER_PARTS_OF_COMPOSE_SERVICES: Final = (
+    _stack_default_of_0_4(
+        "a stack's health check without `start_period`",
+        "has none",
+        "gets one of five minutes",
+    ),
+    _stack_default_of_0_4(
+        "a stack's relative bind mount",
+        "names the client's path, which the node must have",
+        "is sent as configs or secrets, or is created on the node if it is missing or empty",
+    ),
+    _stack_default_of_0_4(
+        "`container_name` and `links` in a stack",
+        "get a warning, and `links` with an alias counts as a fixed address",
+        "become aliases, which also resolve while a task starts",
+    ),
+    _stack_default_of_0_4(
+        "`{{…}}` that is no placeholder, or a name that a swarm refuses, in a stack",
+        "is sent to the swarm as written",
+        "is kept as text, or is changed to a valid name",
+    ),
+)
+VOLUME_HOMES: Final = _stack_default_of_0_4(
+    "a stack's service that writes to a volume",
+    "may restart on another node, with an empty volume",
+    "stays with its data, which gets a home",
+)
+SAFE_UPDATES: Final = _stack_default_of_0_4(
+    "an update of a stack's service without `order`",
+    "stops each task first",
+    "starts the replacement first if the two tasks may overlap, and waits for its ports",
+)
+_OTHER_PART_OF_SAFE_UPDATES: Final = _stack_default_of_0_4(
+    "`skep node drain` for a stack's task that no other node can take",
+    "stops it, unless it is the last available one and its constraints allow another node",
+    "keeps it until the deadline, unless a constraint binds it to its volume's node",
+)
+STREAMS_AT_STOP: Final = _stack_default_of_0_4(
+    "a WebSocket or event stream of a stack's task, without `skep.http.drain`",
+    "delays the stop signal",
+    "does not delay it",
+)
+IMAGE_PHASE: Final = _stack_default_of_0_4(
+    "a stack's deploy",
+    "has no phase `images`, and a first deploy is written at once",
+    "pulls new images first, and a first deploy has phases too",
+)
+JOB_ATTEMPTS: Final = _stack_default_of_0_4(
+    "a stack's job that others wait for, without a restart policy",
+    "gets three attempts",
+    "gets one",
+)
+KEPT_SECRETS: Final = _stack_default_of_0_4(
+    "a rollback of a stack or its service, or a deploy with a secret's outdated file",
+    "restores the secret's old value, unless you add `--keep-secrets`",
+    "keeps the present value, unless you add `--restore-secrets`",
+)
+SECOND_ROLLBACK: Final = _stack_default_of_0_4(
+    "a stack's second rollback",
+    "undoes the first",
+    "goes further back, or fails if there is no earlier revision",
+)
+KEPT_FORCE_UPDATE: Final = _stack_default_of_0_4(
+    "a stack's rollback after `docker service update --force`",
+    "restarts that service's tasks again",
+    "leaves them running",
+)
+CAREFUL_PLANS: Final = _stack_default_of_0_4(
+    "a stack's plan",
+    "shows all values, and does not warn of an unchanged service that is down",
+    "hides values from env files, warns of that service, and its ID covers the specs of new "
+    "services",
+)
+CHECKOUT_COMMITS: Final = _stack_default_of_0_4(
+    "a stack's revision",
+    "records a commit only with `--commit`",
+    "records the commit of the checkout",
+)
+
 DRAIN_BUDGET: Final = _ungated(
     "a drain",
     "moves all tasks at once",
@@ -384,244 +507,253 @@ HOST_SETTINGS: Final = _ungated(
     needs_swarm=False,
 )
 
-CHANGES: Final = tuple(value for value in [*vars().values()] if isinstance(value, BehaviorChange))
-"""All changes between 0.2.0 and 0.3.0, and later changes that are gated by a level."""
-
-FORCED_RUNS: Final = _ungated(
+FORCED_RUNS: Final = _corrected_in_0_4(
     "`docker service update --force` on a scheduled job", "starts nothing", "runs the job"
 )
-VAULT_VALUES: Final = _ungated(
+VAULT_VALUES: Final = _corrected_in_0_4(
     "a template of a secret from Vault",
     "prints a missing or empty nested field",
     "fails for a missing or empty field at any depth, and the secret keeps its value",
 )
-VAULT_EXPIRY: Final = _ungated(
+VAULT_EXPIRY: Final = _corrected_in_0_4(
     "a credential from Vault that expires without a lease",
     "expires in the task, or changes a synced secret at every interval",
     "is fetched again in time, and is refused for a new synced secret",
 )
-CORRECTIONS: Final = (
-    FORCED_RUNS,
-    VAULT_VALUES,
-    VAULT_EXPIRY,
-    _ungated(
+_OTHER_CORRECTIONS_IN_0_4: Final = (
+    _corrected_in_0_4(
         "a swarm's `ElectionTick` or `HeartbeatTick` above the default",
         "is ignored",
         "applies once all managers are upgraded",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "an HTTPS certificate that clients cannot use",
         "replaces a working one",
         "is refused in place of a working one",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a node that has lost its connection",
         "is `Ready`, and after 6 s `Down`",
         "is `Disconnected`, and after 12.5 s `Down`, or later with `--dispatcher-heartbeat`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a task whose data is on a down node",
         "gets the desired state `Shutdown`, and a new task waits for the node",
         "keeps the desired state `Running`, and goes on if the node returns",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a command that would lock its sender out",
         "is refused only for `access apply` and `grant rm`",
         "needs `--force`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a user without `reveal` or `logs`",
         "sees command lines, images' variables, builds' arguments and health checks' output",
         "sees `(hidden)` for command lines, images' variables, builds' arguments and health "
         "checks' output",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "the details of a write in `skep audit`",
         "hold only the request's values",
         "continue with what has changed",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "the `Object` of an audit record",
         "is the id by which a request names a node or a plugin, and is empty for a refused "
         "list of one object",
         "is the name, with the id in `ObjectID`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a service's message in a stack's deploy or status",
         "says `revision 2` of a rollout, and does not count old tasks",
         "says `revision 2 of the service`, and counts the tasks that still run as before",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "`skep stack plan` during a deploy", "exits with 0", "exits with 1, as a deploy is refused"
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a service whose tasks keep crashing after more than 10 seconds",
         "counts as healthy between two crashes",
         "is an error of `skep status`, and fails a deploy that is still in progress",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a service whose requests fail or whose volume is full, or a scheduled job during the "
         "run after a failed one",
         "counts as healthy",
         "is an error of `skep status`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a service that has become slow, restarts often, was killed for lack of memory, or has "
         "a volume that is low on space",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "an update or a canary whose new task fits no node",
         "is a change in progress",
         "is the warning `update-waiting` of `skep status`, so `--strict` exits with 1",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a scheduled job whose run takes far longer than usual, or is still going when "
         "the next is due",
         "is not reported",
         "is the warning `job-overdue` of `skep status`, so `--strict` exits with 1",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a task with `skep.may-exit` that exits with 0 after five minutes or more, if "
         "nothing needs it",
         "is the error `exited` of `skep status`, unless it is restarted",
         "is at most the warning `exited`, so only `--strict` exits with 1",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "`skep.depends_on` for a release that has run",
         "holds back its restarts, moves and new replicas",
         "holds back nothing",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a stack's deploy that changes a job which others depend on",
         "changes all services at once",
         "changes the other services once the job has completed",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a job that has not completed, in a stack's rollback",
         "runs with its old spec",
         "gets its old spec, does not run, and counts as complete",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "the reason of a failed deploy",
         "is repeated in the progress, and for each task",
         "is printed once, above the failed tasks and their last output",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a new task of a service that writes to a named volume",
         "goes to the least loaded node, and may be rebalanced",
         "prefers the node that has the volume, and stays there",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a service that has left its data on another node",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "two stateful services that name one volume",
         "may claim it on two nodes",
         "run on one node, unless constraints keep them apart, and are moved together",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "the reason of a slot whose node restarts or has a full disk",
         "says that the node is down",
         "says that it takes no new tasks",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a stop-first update, rollback, rotation or drain",
         "stops a task, and then looks for a node and pulls",
         "stops a task once its replacement can start",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "`skep node drain` for a service's last tasks, if the other nodes that meet its "
         "constraints cannot take them",
         "stops the service, and exits with 0",
         "keeps them until the deadline, and exits with 6, unless they have a claim",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a canary that answers with 3xx or 4xx where the old tasks do not",
         "is promoted",
         "fails the new check `statuses`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a WebSocket or event stream of a task that is rolled back, without `skep.http.drain`",
         "delays the stop signal by 30 seconds",
         "does not delay it",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a request through the gateway",
         "lacks `X-Real-IP` and `X-Forwarded-Port`",
         "has them, and its `Forwarded` agrees with a trusted proxy's `X-Forwarded-…`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "another spelling of a route's path, such as `/%61pi`, `//api` or `/api;id=1`",
         "misses the route",
         "reaches it",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a node whose disk is full, or whose daemon restarts",
         "is not reported",
         "is a warning of `skep status`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a node that cannot reach a peer or a manager",
         "passes `skep status`, `skep doctor` and `skep network doctor`",
         "is an error of `skep doctor`, and for a peer of all three",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a node whose tunnels are blocked",
         "gets new tasks, and updates and drains onto it succeed",
         "gets only the tasks that are bound to it, and updates and drains onto it wait",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a slow or broken link to the leader, a scarce disk, or a subnet that hides a node's "
         "network",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a full disk, a stopped, paused or disconnected task, a hanging pull or gateway, or a "
         "firewall that stays flushed",
         "is at most a warning",
         "is an error of `skep status`",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a new automatic subnet",
         "may overlap a node's own network",
         "avoids the networks of all nodes",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "the MTU of a container's routes on an overlay network without the MTU option",
         "stays as it was created",
         "follows the narrowest link between nodes",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a wrong clock, a published port that is dropped or not yet open, or an overdue start",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",
     ),
-    _ungated(
+    _corrected_in_0_4(
         "an invalid `--link-local-ip` or `--device`, or an unknown attribute of an LLB source",
         "is ignored",
         "is refused",
         needs_swarm=False,
     ),
-    _ungated(
+    _corrected_in_0_4(
         "the start of an exec whose container has stopped",
         "gets 409",
         "gets 404, as with Docker",
         needs_swarm=False,
     ),
-    _ungated(
+    _corrected_in_0_4(
         "a task's image that is pinned by digest",
         "comes from its registry",
         "comes from other nodes where it can, so TCP port 2378 should be open between all nodes",
     ),
 )
-"""Fixes for 0.3.0 bugs that can affect scripts."""
+
+DEFAULTS_OF_NEW_STACKS: Final = _corrected_in_0_5(
+    "a new stack below the level 0.4.0, without `--defaults`",
+    "gets the defaults 0.4.0 once all managers are upgraded",
+    "gets the defaults 0.3.0",
+)
+
+
+def _list_rows() -> Iterator[BehaviorChange]:
+    for value in [*globals().values()]:
+        rows = value if isinstance(value, tuple) else (value,)
+        yield from (row for row in rows if isinstance(row, BehaviorChange))
+
+
+CHANGES: Final = tuple(dict.fromkeys(_list_rows()))
+"""Every row above: all differences between releases that can affect scripts."""

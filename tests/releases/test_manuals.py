@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from skep.api.compatibility import CORRECTIONS, NEWEST_LEVEL
+from skep.api.compatibility import CHANGES, NEWEST_LEVEL
 from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.releases import RELEASES, unpack_release
@@ -42,7 +42,7 @@ def upgrade(hosts: Cluster, version: str) -> None:
 def apply_corrections(recorded: str, chapter: Chapter) -> str:
     """Return a release's transcript with today's results in place of its wrong ones."""
     for correction in chapter.corrections:
-        assert correction.subject in {change.subject for change in CORRECTIONS}
+        assert correction.subject in {change.subject for change in CHANGES if not change.is_gated}
         assert recorded.count(correction.before) == correction.count, correction
         recorded = recorded.replace(correction.before, correction.after)
     return recorded

@@ -13,9 +13,12 @@ from msgspec.structs import replace
 
 from manager.networks.operations import add_network, new_ingress_network
 from manager.routing.env import ClusterEnv
+from manager.state.core.migrate import SCHEMA
 from manager.state.core.query import View
 from manager.state.core.tables import TABLES
 from manager.state.objects.service import Service
+from manager.swarm.update import set_level
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.resources import ResourceObject
 from tests.stateful.agent import Agent
 from tests.stateful.disruptions import Disruptions
@@ -116,6 +119,8 @@ class Cluster:
 
     async def _bootstrap(self) -> None:
         await self.leader.populate(workers=len(NODES))
+        if self.view.schema == SCHEMA:  # otherwise it stands for a cluster of an earlier release
+            await set_level(self.env, NEWEST_LEVEL)
         await self.leader.store.update(lambda tx: add_network(tx, new_ingress_network()))
         await self.leader.change_node(
             "m1", lambda node: replace(node, spec=replace(node.spec, Availability="drain"))

@@ -7,7 +7,8 @@ from collections import Counter
 from manager.orchestrator.claims.core.consumers import list_task_claims
 from manager.state.core.query import View
 from manager.state.objects.task import Task
-from manager.state.queries.stacks import has_new_defaults
+from manager.state.queries.stacks import has_stack_default
+from skep.api.compatibility import SAFE_UPDATES
 from skep.api.types.tasks import TaskState
 from tests.stateful.specs import BUDGET
 
@@ -89,7 +90,7 @@ def _must_wait(view: View, task: Task) -> bool:
 def _drains_as_in_third_release(view: View, task: Task) -> bool:
     """Return whether a task outside of new stacks has constraints, or a replica that stays."""
     service = view.services.get(task.service_id)
-    if service is None or has_new_defaults(view, service.spec):
+    if service is None or has_stack_default(view, service.spec, SAFE_UPDATES):
         return False
     placement = service.spec.TaskTemplate.Placement
     return bool(placement and placement.Constraints) or any(

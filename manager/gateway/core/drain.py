@@ -8,8 +8,8 @@ from manager.orchestrator.core.immediate import has_rollback_status, is_immediat
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
-from manager.state.queries.stacks import has_new_defaults
-from skep.api.compatibility import TRAEFIK_DELAY
+from manager.state.queries.stacks import has_stack_default
+from skep.api.compatibility import STREAMS_AT_STOP, TRAEFIK_DELAY
 from skep.api.labels.http import http_settings
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http import HTTP_DRAIN
@@ -58,7 +58,7 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
         timeout_s=0 if settings is None else settings.drain_ns / SECOND_NS,
         waits_for_streams=settings is None
         or HTTP_DRAIN.is_set(service.spec.Labels)
-        or not (is_rolled_back or has_new_defaults(view, service.spec)),
+        or not (is_rolled_back or has_stack_default(view, service.spec, STREAMS_AT_STOP)),
     )
 
 

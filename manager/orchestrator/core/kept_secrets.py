@@ -17,16 +17,17 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import find_latest
+from skep.api.compatibility import KEPT_SECRETS
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.secrets import SecretReference
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def keeps_secrets(view: View | Transaction, service: Service) -> bool:
     """Return whether a service's rollbacks keep its current secrets by default."""
     latest = find_latest(view, service.spec.Labels.get(NAMESPACE_LABEL, ""))
-    return latest is not None and latest.defaults is not StackDefaults.V0_3
+    return latest is not None and latest.defaults.includes(KEPT_SECRETS)
 
 
 def with_current_secrets(

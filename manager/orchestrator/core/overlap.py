@@ -36,8 +36,9 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_cluster_mounts, list_mounts
-from manager.state.queries.stacks import has_new_defaults, list_services
+from manager.state.queries.stacks import has_stack_default, list_services
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import SAFE_UPDATES
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
@@ -84,7 +85,7 @@ def defaults_to_start_first(view: View | Transaction, service: Service) -> bool:
         # A rolling update would also run old and new tasks side by side.
         if has_several_replicas(spec) and 0 < parallelism < get_replicas(spec):
             return not explain_conflict(view, service) or not explain_no_overlap(view, service)
-    elif not has_new_defaults(view, spec):
+    elif not has_stack_default(view, spec, SAFE_UPDATES):
         return False
     return not explain_no_overlap(view, service)
 

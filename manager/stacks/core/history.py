@@ -16,6 +16,7 @@ from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.secret_versions import T, get_original_name, list_older_versions
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
 from manager.upgrades.core.features import REVISION_NOTES, FeatureUnavailable
+from skep.api.compatibility import CAREFUL_PLANS, CHECKOUT_COMMITS, SECOND_ROLLBACK
 from skep.api.errors import InvalidArgument
 from skep.api.types.stacks import (
     MAX_COMMIT_LENGTH,
@@ -101,7 +102,7 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
     A rollback counts as the revision that it restored, so a second rollback goes further back.
     With the 0.3.0 defaults, a second rollback undoes the first, as scripts for 0.3.0 expect.
     """
-    if deployed[-1].defaults is StackDefaults.V0_3:
+    if not deployed[-1].defaults.includes(SECOND_ROLLBACK):
         return [*deployed[:-1]]
     number = deployed[-1].number
     for revision in reversed(deployed):
@@ -138,7 +139,7 @@ def reword_for_rollback(
         placeholders = ("(present content)", "(content of that revision)")
         return FieldChange(field.Path, *placeholders) if is_content else field
 
-    if defaults is StackDefaults.V0_3:  # scripts may depend on the old wording
+    if not defaults.includes(CAREFUL_PLANS):  # scripts may depend on the old wording
         return [*changes]
     return [replace(change, Fields=[*map(reword, change.Fields)]) for change in changes]
 
@@ -173,7 +174,7 @@ def record_notes(
     if isinstance(request, StackRollbackRequest):
         target = revision.summary.removeprefix(ROLLBACK_SUMMARY)
         commit = next((r.commit for r in earlier if str(r.number) == target), "")
-    elif not commit and revision.defaults is not StackDefaults.V0_3:
+    elif not commit and revision.defaults.includes(CHECKOUT_COMMITS):
         # A commit adds columns to the history, which scripts written for 0.3.0 do not expect.
         commit = request.CheckoutCommit
     tx.stack_revisions.update(replace(revision, message=message, commit=commit))

@@ -1,18 +1,19 @@
 """Look up a stack's services, revisions and defaults.
 
-A stack's *defaults* value identifies the release whose default settings apply to its services.
+A stack's *defaults* are the compatibility level at which it was created, unless a deploy sets them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
+from manager.state.queries.compatibility import get_level
+from skep.api.compatibility import BehaviorChange
 from skep.api.errors import NotFound
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
@@ -38,14 +39,15 @@ def get_defaults(view: View | Transaction, stack: str) -> StackDefaults:
     """Return a stack's defaults, or the defaults for a new stack if it does not exist."""
     if latest := find_latest(view, stack):
         return latest.defaults
-    is_new = view.schema >= FIELDS[StackRevision]["defaults"] and not list_services(view, stack)
-    return StackDefaults.V0_4 if is_new else StackDefaults.V0_3
+    if list_services(view, stack):  # `docker stack deploy` has created it
+        return StackDefaults.V0_3
+    return StackDefaults.from_level(get_level(view))
 
 
-def has_new_defaults(view: View | Transaction, spec: ServiceSpec) -> bool:
-    """Return whether a service belongs to a stack that uses the defaults of release 0.4.0."""
+def has_stack_default(view: View | Transaction, spec: ServiceSpec, change: BehaviorChange) -> bool:
+    """Return whether a service belongs to a stack whose defaults include a change."""
     stack = spec.Labels.get(NAMESPACE_LABEL)
-    return stack is not None and get_defaults(view, stack) is StackDefaults.V0_4
+    return stack is not None and get_defaults(view, stack).includes(change)
 
 
 def delete_history_if_empty(tx: Transaction, stack: str) -> None:

@@ -39,6 +39,7 @@ from skep.api.labels.volume_use import map_volume_labels
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackDefaults
 from skep.api.types.swarm import SwarmSpec
 from skep.vault.core.sources import uses_newer_settings
 
@@ -217,6 +218,13 @@ class FeatureUnavailable(Conflict):
             "upgrade the managers that run an older version first (skep node ls shows their "
             "versions)"
         )
+
+
+def check_stack_defaults(defaults: StackDefaults, schema: int) -> None:
+    """Check that all managers can decode a stack's defaults. Errors: FeatureUnavailable."""
+    if schema < (required := _SCHEMA_BY_RELEASE[defaults]) and defaults is not StackDefaults.V0_3:
+        name = f"the stack defaults of {defaults}"
+        raise FeatureUnavailable(replace(STACK_DEFAULTS, name=name, schema=required))
 
 
 def find_missing_feature(

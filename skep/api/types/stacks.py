@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from msgspec import UNSET, Struct, UnsetType, field
 
+from skep.api.compatibility import BehaviorChange, CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest
@@ -47,12 +48,27 @@ class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StackDefaults(StrEnum):
-    """The release whose default behaviour a stack uses. A stack keeps its initial defaults."""
+    """The compatibility level of a stack: the cluster's when the stack was created."""
 
     V0_3 = "0.3.0"
     """Swarm's behaviour. It also applies to stacks created by `docker stack deploy`."""
     V0_4 = "0.4.0"
     """Compose's behaviour, such as keeping a service on the node that holds its volumes."""
+    V0_5 = "0.5.0"
+
+    @classmethod
+    def from_level(cls, level: CompatibilityLevel) -> StackDefaults:
+        """Return the defaults of a stack that is created at a level. 0.2.0 had no stacks."""
+        return cls.V0_3 if level is CompatibilityLevel.V0_2 else cls(level)
+
+    @property
+    def level(self) -> CompatibilityLevel:
+        """The level of this name."""
+        return CompatibilityLevel(self)
+
+    def includes(self, change: BehaviorChange) -> bool:
+        """Return whether a stack with these defaults has a change's new behaviour."""
+        return not change.is_disabled_at(self.level)
 
 
 class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):

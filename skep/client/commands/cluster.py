@@ -11,8 +11,13 @@ from skep.api.compatibility import CHANGES, NEWEST_LEVEL, Compatibility, Compati
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.raft_timing import TIMING_SCHEMA, list_tick_violations
 from skep.client.command import Command
-from skep.client.connection.api_client import ApiClient, connect
-from skep.client.connection.node import CLUSTER_PATH, NODE_PATH, fetch_compatibility_level
+from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
+from skep.client.connection.node import (
+    CLUSTER_PATH,
+    NODE_PATH,
+    fetch_compatibility_level,
+    require_level_support,
+)
 from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
 from skep.client.output.terminal import colored, print_lines, print_warning
 
@@ -111,6 +116,8 @@ def _show_level(args: argparse.Namespace) -> None:
     if disabled_changes := [change for change in CHANGES if change.is_disabled_at(level)]:
         lines.append(f"After `skep compatibility set {NEWEST_LEVEL}`:")
         lines += (f"- {change.describe()}" for change in disabled_changes)
+        if any(change.per_stack for change in disabled_changes):
+            lines.append("Existing stacks keep their defaults until a deploy with `--defaults`.")
     print_object(args, Compatibility(level), [level.value] if args.quiet else lines)
 
 
@@ -122,7 +129,12 @@ def _add_set_level_arguments(parser: argparse.ArgumentParser) -> None:
 def _set_level(args: argparse.Namespace) -> None:
     api = connect(args)
     path, scope = (CLUSTER_PATH, "cluster") if _is_in_swarm(api) else (NODE_PATH, "node")
-    result = api.post(path, Compatibility, body=Compatibility(CompatibilityLevel(args.level)))
+    level = CompatibilityLevel(args.level)
+    try:
+        result = api.post(path, Compatibility, body=Compatibility(level))
+    except ErrorResponse:
+        require_level_support(api, level, f"the level {level}")
+        raise
     print_lines([f"This {scope} now has the compatibility level {result.Level}."])
 
 

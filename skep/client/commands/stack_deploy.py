@@ -9,7 +9,7 @@ import argparse
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -94,8 +94,8 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         "--defaults",
         type=StackDefaults,
         choices=[*StackDefaults],
-        help="switch the stack to the defaults of this release (default: a new stack gets the "
-        "newest, and an existing stack keeps its own)",
+        help="switch the stack to the defaults of this level (default: a new stack gets the "
+        "cluster's compatibility level, and an existing stack keeps its own)",
     )
     _add_build_flags(parser)
     add_secret_flags(parser)
@@ -144,11 +144,11 @@ def _build_request(
 
     if args.build is False and (args.pull or args.no_cache):
         raise UsageError("--pull and --no-cache are for builds, so --no-build excludes them")
+    get_settings = cache(partial(fetch_settings, api, args.defaults))
     loaded = load_from_arguments(
-        args,
-        partial(fetch_settings, api, args.defaults),
-        lambda: args.build or not is_change_disabled(api, STACK_BUILDS),
+        args, get_settings, lambda: args.build or not is_change_disabled(api, STACK_BUILDS)
     )
+    settings = get_settings(loaded.spec.Name)
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
@@ -168,7 +168,9 @@ def _build_request(
         Spec=pinned_spec,
         Prune=args.prune,
         RegistryAuth=auth,
-        Defaults=args.defaults,
+        # A new stack must record the defaults that its files were read with, even if the level or
+        # the leader has changed since.
+        Defaults=settings.Defaults if settings.IsNew else args.defaults,
         RestoreSecrets=args.restore_secrets,
         DeniedServices=denied_services,
         Project=loaded.project,

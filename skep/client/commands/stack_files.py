@@ -14,10 +14,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from skep.api.compatibility import VOLUME_HOMES
 from skep.api.errors import SkepError
 from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.connection.node import require_level_support
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import print_hazards
 from skep.client.output.terminal import print_lines, print_warning, print_warnings
@@ -57,16 +59,18 @@ def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) 
         # A manager that is newer than its leader responds with 409.
         if error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
             raise
-        if requested is StackDefaults.V0_4:  # an older manager would ignore `Defaults`
+        if requested not in (None, StackDefaults.V0_3):  # an older manager would ignore `Defaults`
             raise SkepError(
                 f"--defaults {requested} needs Skep {requested} on all managers"
             ) from error
         settings = StackSettings(IsNew=_is_stack_missing(api, stack))
-    if settings.IsNew and settings.Defaults is StackDefaults.V0_3 and requested is None:
+    if requested is not None and settings.Defaults.level.is_below(requested.level):
+        require_level_support(api, requested.level, f"--defaults {requested}")
+    if settings.IsNew and not settings.Defaults.includes(VOLUME_HOMES) and requested is None:
         print_warning(
-            f"a manager runs a release before 0.4.0, so the new stack {stack} gets the defaults "
+            f"the compatibility level is below 0.4.0, so the new stack {stack} gets the defaults "
             "0.3.0, and its volumes get no home: once all managers are upgraded, deploy it with "
-            "--defaults 0.4.0"
+            "--defaults 0.4.0, or see `skep compatibility show`"
         )
     return msgspec.structs.replace(settings, Defaults=requested or settings.Defaults)
 
@@ -107,7 +111,7 @@ def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
         type=StackDefaults,
         choices=[*StackDefaults],
         default=StackDefaults.V0_3,
-        help="apply the defaults of this release; new stacks use 0.4.0 (default: 0.3.0)",
+        help="apply the defaults of this level; a new stack gets the cluster's (default: 0.3.0)",
     )
     add_format_flags(parser, quiet_help="only check the files")
 
@@ -154,7 +158,7 @@ CONFIG = Command(
     examples=(
         "skep stack config",
         "skep stack config -c base.yml -c prod.yml --env-file prod.env shop",
-        "skep stack config --defaults 0.4.0  # as for a new stack",
+        "skep stack config --defaults 0.5.0  # as for a new stack in a new cluster",
         "skep stack config -q  # check the files",
     ),
     add_arguments=_add_config_arguments,

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
 
+from skep.api.compatibility import CAREFUL_PLANS
 from skep.api.errors import SkepError
 from skep.api.types.stacks import (
-    StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
@@ -52,7 +52,7 @@ def redact_result(
 
     Stacks with the 0.3.0 defaults are exempt, since existing scripts may depend on the values.
     """
-    if args.show_values or result.Defaults in (None, StackDefaults.V0_3):
+    if args.show_values or not (result.Defaults and result.Defaults.includes(CAREFUL_PLANS)):
         return result
     return replace(result, Changes=hide_values(result.Changes, loaded.private if loaded else None))
 

@@ -19,8 +19,9 @@ from typing import BinaryIO, Final
 
 import msgspec
 
+from skep.api.compatibility import COMPOSE_RULES, COMPOSE_SERVICES
 from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.stacks import StackDefaults, StackProject, StackSettings, StackSpec
+from skep.api.types.stacks import StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.builds import (
     ServiceBuild,
@@ -109,7 +110,7 @@ def load_stack(
     files, may_build = Files(cwd, stdin), cache(builds_named_images)
     request = _Request(paths, name, environment, env_files, profiles, cwd, files, may_build)
     settings = fetch_settings(_find_name(request))
-    if settings.Defaults is StackDefaults.V0_3:
+    if not settings.Defaults.includes(COMPOSE_RULES):
         return _load_detecting_dialect(request, settings)
     if settings.IsNew:
         return _load_new(request, settings)
@@ -204,8 +205,8 @@ def _with_hazard(loaded: LoadedStack, message: str, remedy: str) -> LoadedStack:
 def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> LoadedStack:
     report = Report(
         dialect,
-        has_new_defaults=settings.Defaults is not StackDefaults.V0_3,
-        is_pinned=settings.Defaults is not StackDefaults.V0_3 and bool(settings.Project.Dialect),
+        has_new_defaults=settings.Defaults.includes(COMPOSE_SERVICES),
+        is_pinned=settings.Defaults.includes(COMPOSE_RULES) and bool(settings.Project.Dialect),
     )
     paths, scope = _find_project(request, report)
     name = _choose_name(request, paths, scope, report)

@@ -13,9 +13,11 @@ from skep.api.compatibility import (
     Compatibility,
     CompatibilityLevel,
     get_level_of_release,
+    get_newest_level,
 )
 from skep.api.errors import SkepError
 from skep.api.types.overview import Finding, NodeDiagnosis
+from skep.api.versions import SKEP_COMPONENT
 from skep.client.connection.api_client import ApiClient, ErrorResponse
 
 CLUSTER_PATH = "/cluster/compatibility"
@@ -50,6 +52,15 @@ def is_change_disabled(api: ApiClient, change: BehaviorChange) -> bool:
     except SkepError:  # the command's own request reports the error, or waits for the server
         level = NEWEST_LEVEL
     return change.is_disabled_at(level)
+
+
+def require_level_support(api: ApiClient, level: CompatibilityLevel, option: str) -> None:
+    """Fail if the server's release does not know a level that `option` names. Errors: SkepError."""
+    version = api.get("/version", dict[str, Any])
+    components = {part["Name"]: part["Version"] for part in version.get("Components") or ()}
+    release = components.get(SKEP_COMPONENT) or version.get("Version", "")
+    if get_newest_level(release).is_below(level):
+        raise SkepError(f"{option} needs Skep {level}, and the server runs {release}: upgrade it")
 
 
 def require_flag_support(api: ApiClient, flags: Sequence[str]) -> None:

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, call_as_root, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan
@@ -89,7 +90,7 @@ def test_manual_finds_the_crash_of_a_stack_that_a_failed_deploy_has_removed(swar
         assert "stack shop not found" in shell.run(follower, "skep stack logs shop", 1)
         assert "FATAL" in follower.skep("stack", "logs", "--kept", "shop")
     finally:
-        follower.skep("compatibility", "set", "0.4.0")
+        follower.skep("compatibility", "set", NEWEST_LEVEL)
 
     assert "Deleted " in shell.run(follower, example("logging.md", "delete-kept"))
 

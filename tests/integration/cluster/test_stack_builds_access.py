@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.stack_builds import BuildSettings, BuildStart, ContextEntry, LocalContext
 from skep.client.builds.session import BuildSession
@@ -117,7 +118,7 @@ def test_older_level_ignores_the_build_of_a_named_image(swarm, tmp_path):
         assert "Built old" in shell.run(swarm[0], f"{deploy} --build")
         assert "has no changes" in shell.run(swarm[0], f"{deploy} --build")
     finally:
-        swarm[0].skep("compatibility", "set", "0.4.0")
+        swarm[0].skep("compatibility", "set", NEWEST_LEVEL)
 
 
 def test_git_context_is_built_again_after_a_commit(swarm, tmp_path):

@@ -243,6 +243,7 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
         check = first.skep("upgrade", "--check")
         assert "level is 0.3.0. These changes wait for `skep compatibility set 0.5.0`" in check
         assert "corrections since 0.3.0" in check
+        assert "a new stack gets the defaults 0.3.0" in check
         file = tmp_path / "new.yml"
         file.write_text("services: {app: {image: busybox}}")
         plan = f"skep stack plan --resolve-image never -c {file} new"
@@ -256,7 +257,8 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
             assert _update_state(host) == "updating"
         wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
 
-        assert "defaults 0.3.0" not in shell.run(second, plan)
+        assert "the new stack new gets the defaults 0.3.0" in shell.run(second, plan)
+        assert "defaults 0.3.0" not in shell.run(second, f"{plan} --defaults 0.4.0")
         assert container_ids(hosts) == before
         assert first.skep("compatibility", "show", "-q") == "0.3.0\n"
         state_id = first.get("/services/web/rollout")["StateID"]

@@ -25,9 +25,10 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.compatibility import VOLUME_HOMES
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 State: TypeAlias = View | Transaction
 
@@ -71,7 +72,7 @@ ConsumersByName: TypeAlias = Mapping[str, VolumeConsumer | None]
 def has_auto_claims(state: State, stack: str) -> bool:
     """Return whether a stack's defaults enable automatic claims for its data."""
     latest = find_latest(state, stack) if stack else None
-    return latest is not None and latest.defaults is not StackDefaults.V0_3
+    return latest is not None and latest.defaults.includes(VOLUME_HOMES)
 
 
 def build_consumer(

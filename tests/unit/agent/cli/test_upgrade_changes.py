@@ -9,6 +9,7 @@ from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
 from skep.api import compatibility as table
 from skep.api.compatibility import CHANGES, CompatibilityLevel
 from skep.api.types.services import Service
+from skep.client.machines.upgrade.core.survey import merge_reports
 
 OLD = CompatibilityLevel.V0_2
 TRAEFIK = {"traefik.enable": "true", "traefik.http.services.a.loadbalancer.server.port": "80"}
@@ -57,7 +58,7 @@ def test_every_change_is_named_as_waiting_or_as_applied() -> None:
 
 
 def test_release_without_levels_keeps_nothing() -> None:
-    text = report(level=OLD, supports_levels=False, services=[])
+    text = report(level=OLD, target=CompatibilityLevel.V0_3, services=[])
 
     assert "skep compatibility set" not in text
     assert table.ROLLOUT_STATES.after in text
@@ -77,7 +78,34 @@ def test_newest_level_has_no_changes_to_name() -> None:
 def test_upgrade_from_the_third_release_names_each_correction() -> None:
     job = service("backup", Labels={"skep.schedule": "0 3 * * *"})
 
-    text = report(level=table.NEWEST_LEVEL, lists_corrections=True, services=[job])
+    text = report(level=table.NEWEST_LEVEL, running=CompatibilityLevel.V0_3, services=[job])
 
-    assert [change for change in table.CORRECTIONS if change.after not in text] == []
+    corrections = [c for c in CHANGES if not c.is_gated and c.level is not CompatibilityLevel.V0_3]
+    assert [change for change in corrections if change.after not in text] == []
+    assert table.SERVER_VERSION.after not in text
     assert f"{table.FORCED_RUNS.after}. Affected: backup.\n" in text
+
+
+def test_upgrade_from_the_fourth_release_names_only_later_corrections() -> None:
+    text = report(level=CompatibilityLevel.V0_3, running=CompatibilityLevel.V0_4, services=[])
+
+    assert table.DEFAULTS_OF_NEW_STACKS.describe() in text.partition("corrections since 0.4.0")[2]
+    assert table.FORCED_RUNS.subject not in text
+
+
+def test_downgrade_names_no_level_that_its_release_lacks() -> None:
+    text = report(level=OLD, running=table.NEWEST_LEVEL, target=CompatibilityLevel.V0_4)
+
+    assert "`skep compatibility set 0.4.0`" in text
+    assert "apply with the upgrade" not in text
+
+
+@pytest.mark.parametrize(
+    ("level", "is_named"), [("0.2.0", True), ("0.3.0", True), ("0.4.0", False)]
+)
+def test_plan_of_a_cluster_upgrade_names_the_defaults_of_new_stacks(level, is_named) -> None:
+    text = report(level=CompatibilityLevel(level), services=[])
+
+    plan = "\n".join(merge_reports({"node1": text}))
+
+    assert ("a new stack gets the defaults 0.3.0 unless" in plan) is is_named

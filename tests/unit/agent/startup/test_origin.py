@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -54,3 +55,16 @@ async def test_level_that_cannot_be_stored_is_not_applied(tmp_path: Path) -> Non
         await set_node_level(settings, NEW)
 
     assert settings.compatibility_level is OLD
+
+
+async def test_newer_level_is_stored_so_that_release_0_4_still_reads_the_file(tmp_path) -> None:
+    await follow_cluster_level(LiveSettings(Settings(data_root=tmp_path), OLD), "0.5.0")
+
+    assert json.loads((tmp_path / "origin.json").read_text())["compatibility_level"] == "0.4.0"
+    assert read_origin(tmp_path).compatibility_level is CompatibilityLevel.V0_5
+
+
+def test_node_of_release_0_4_keeps_its_level(tmp_path) -> None:
+    (tmp_path / "origin.json").write_text('{"compatibility_level":"0.4.0"}')
+
+    assert read_origin(tmp_path).compatibility_level is CompatibilityLevel.V0_4

@@ -70,13 +70,26 @@ def test_every_changed_entry_of_the_third_release_is_accounted_for() -> None:
 
 def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
     page = (ROOT / "docs/reference/upgrade-notes.md").read_text()
-    _, *sections = re.split(r"\n## (?:Changes that|Corrections) ", page)
-    kept = [change for change in CHANGES if change.is_gated]
-    others = [change for change in CHANGES if not change.is_gated]
+    sections = dict(section.split("\n", 1) for section in page.split("\n## ")[1:])
 
-    for section, changes in zip(sections, (kept, others, table.CORRECTIONS), strict=True):
-        rows = re.findall(r"^\| (?!what \|)(.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)
-        assert rows == [(change.subject, change.before, change.after) for change in changes]
+    for change in CHANGES:
+        if change.is_gated:
+            switch = "a stack's defaults" if change.per_stack else "the level"
+            heading = f"Changes that wait for {switch}"
+        elif change.level is CompatibilityLevel.V0_3:
+            heading = "Changes that apply at every level"
+        else:
+            heading = f"Corrections since {change.level.previous}"
+        row = f"| {change.subject} | {change.before} | {change.after} |\n"
+        assert row in sections[heading]
+        assert page.count(row) == 1
+
+
+def test_table_holds_every_row_of_its_module() -> None:
+    source = Path(table.__file__).read_text()
+    rows = re.findall(r"(?:: Final = |^    )(?:BehaviorChange|_[a-z_0-9]+)\(", source, re.MULTILINE)
+
+    assert len(CHANGES) == len(rows)
 
 
 def test_only_kept_changes_are_withheld_and_only_below_their_level() -> None:

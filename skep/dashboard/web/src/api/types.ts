@@ -941,7 +941,7 @@ export interface StackRollbackPlan {
   Warnings: Array<string>;
   Errors: Array<string>;
   Hazards: Array<Hazard>;
-  Defaults: "0.3.0" | "0.4.0";
+  Defaults: "0.3.0" | "0.4.0" | "0.5.0";
 }
 
 export interface StackServiceStatus {
@@ -957,7 +957,7 @@ export interface StackStatus {
   Name: string;
   Revision: StackHistoryEntry | null;
   Services: Array<StackServiceStatus>;
-  Defaults: "0.3.0" | "0.4.0";
+  Defaults: "0.3.0" | "0.4.0" | "0.5.0";
   FailedTasks: Array<FailedTask>;
 }
 

@@ -80,3 +80,22 @@ def test_command_stays_on_an_old_node_whose_daemon_is_down(
     local_node.prefer_local_node(args, socket)
 
     assert args.host == (f"unix://{socket}" if stays_local else None)
+
+
+VERSION_0_4 = 200, {"Version": "29.0.0", "Components": [{"Name": "Skep", "Version": "0.4.0"}]}
+
+
+def test_level_that_the_server_does_not_know_names_the_release_that_it_needs(capsys) -> None:
+    responses = [(200, {}), (400, {"message": "Invalid enum value"}), VERSION_0_4]
+
+    assert run_scripted(responses, "compatibility", "set", "0.5.0") == 1
+    assert "needs Skep 0.5.0, and the server runs 0.4.0" in capsys.readouterr().err
+
+
+def test_defaults_that_the_server_does_not_know_are_not_sent(tmp_path: Path, capsys) -> None:
+    (tmp_path / "app.yml").write_text("services: {web: {image: web}}")
+    responses = [(200, {"Defaults": "0.4.0"}), VERSION_0_4]
+    command = "stack", "deploy", "--defaults=0.5.0", "-c", str(tmp_path / "app.yml"), "shop"
+
+    assert run_scripted(responses, *command) == 1
+    assert "--defaults 0.5.0 needs Skep 0.5.0" in capsys.readouterr().err
