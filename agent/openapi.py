@@ -11,14 +11,11 @@ import msgspec
 
 from agent import swarm_wiring
 from engine import wiring as engine_wiring
-from manager.app import build_openapi
+from manager import app as manager_app
 from skep.api.http.openapi_document import build_document
 
 if __name__ == "__main__":
     routers = (*engine_wiring.ROUTERS, *swarm_wiring.ROUTERS)
-    document = build_document([route for router in routers for route in router.routes])
-    manager_document = build_openapi()
-    for path, methods in manager_document["paths"].items():
-        document["paths"][path] = methods | document["paths"].get(path, {})
-    document["components"]["schemas"] |= manager_document["components"]["schemas"]
+    routes = [route for router in routers for route in router.routes]
+    document = build_document(routes, forwarded=manager_app.list_routes())
     sys.stdout.buffer.write(msgspec.json.encode(document))

@@ -124,10 +124,14 @@ def create_manager_app(
     return app
 
 
+def list_routes() -> list[Any]:
+    """Return the routes of all routers."""
+    return [route for router in ROUTERS for route in router.routes]
+
+
 def build_openapi() -> Document:
     """Return the OpenAPI document of the manager's routes."""
-    routes: list[Any] = [route for router in ROUTERS for route in router.routes]
-    return build_document(routes)
+    return build_document(list_routes())
 
 
 @router.get("/openapi.json", openapi_extra=describe(Document))

@@ -13,11 +13,11 @@ from engine.networks.sandbox import GATEWAY_SANDBOX
 from skep.api.filters import Filters, InvalidFilter
 from skep.api.types.networks import (
     IPAM,
-    ConfigReference,
     EndpointResource,
     IPAMConfig,
     IPAMStatus,
     Network,
+    NetworkConfigReference,
     NetworkStatus,
 )
 from skep.process.times import to_api_time
@@ -55,7 +55,7 @@ def to_network_summary(record: NetworkRecord) -> Network:
             Config=[_to_ipam_config(subnet) for subnet in subnets],
         ),
         ConfigOnly=record.configuration is not None,
-        ConfigFrom=ConfigReference(record.config_from),
+        ConfigFrom=NetworkConfigReference(record.config_from),
         Internal=record.internal,
         Attachable=record.attachable,
         Ingress=record.is_ingress,

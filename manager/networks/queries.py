@@ -27,10 +27,10 @@ from skep.api.paging import WHOLE_LIST, Page, PageRequest
 from skep.api.types.cluster_networks import Endpoint
 from skep.api.types.networks import (
     IPAM,
-    ConfigReference,
     IPAMConfig,
     IPAMStatus,
     Network,
+    NetworkConfigReference,
     NetworkStatus,
     NetworkTaskInfo,
     PeerInfo,
@@ -86,7 +86,7 @@ def _to_api(network: StoredNetwork) -> Network:
         Internal=spec.Internal,
         Attachable=spec.Attachable,
         Ingress=spec.Ingress,
-        ConfigFrom=spec.ConfigFrom or ConfigReference(),
+        ConfigFrom=spec.ConfigFrom or NetworkConfigReference(),
         Options=network.driver_state.Options,
         Labels=spec.Labels,
     )

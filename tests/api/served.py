@@ -41,7 +41,12 @@ class Client:
         return await asyncio.open_unix_connection(str(self.path), limit=1 << 20)
 
     async def request(
-        self, method: str, target: str, content: bytes = b"", headers: str = ""
+        self,
+        method: str,
+        target: str,
+        content: bytes = b"",
+        headers: str = "",
+        timeout_s: float = 20,
     ) -> Reply:
         """Send one request, and return the response."""
         reader, writer = await self.open()
@@ -49,7 +54,7 @@ class Client:
         head = f"{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}{length}"
         writer.write(head.encode() + b"\r\n" + content)
         try:
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(timeout_s):
                 return parse_reply(await reader.read(-1))
         finally:
             writer.close()

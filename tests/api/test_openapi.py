@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
@@ -14,8 +15,12 @@ from skep.api.access.control import ALLOW_ALL
 from skep.api.access.operation import Operation, Server
 from skep.api.access.table import OPERATIONS, SKEP_OPERATIONS
 from skep.api.http.app import Api
+from skep.api.http.openapi import describe
+from skep.api.http.openapi_document import build_document
+from skep.api.http.routing import Router
 from tests.api.served import serve
 from tests.api.test_operations import shape
+from tests.releases.openapi import DOCUMENTED_RELEASES, list_breaks, read_document
 
 # The metrics port's /traefik is no FastAPI route. It repeats /cluster/traefik.
 DOCUMENTED = [row for row in SKEP_OPERATIONS if row.server is not Server.METRICS_PORT]
@@ -27,7 +32,8 @@ async def fetch_daemon_document(path: Path) -> Any:
     app = Api(ALLOW_ALL)
     app.include_router(openapi.router)
     async with serve(app, path / "api.sock") as client:
-        reply = await client.request("GET", "/v1.47/openapi.json")
+        # A child process imports the whole daemon and manager. The route limits its time.
+        reply = await client.request("GET", "/v1.47/openapi.json", timeout_s=90)
     assert reply.status == 200, reply.body
     return reply.json()
 
@@ -73,6 +79,45 @@ def test_schemas_come_from_the_structs(document: Any) -> None:
 
     assert (request, response) == ("ContentVersion", "RotateResponse")
     assert "Data" in document["components"]["schemas"][request]["properties"]
+
+
+def test_restores_of_a_cluster_and_of_a_volume_have_their_own_bodies(document: Any) -> None:
+    def list_fields(path: str) -> set[str]:
+        content = document["paths"][path]["post"]["requestBody"]["content"]
+        name = content["application/json"]["schema"]["$ref"].rpartition("/")[2]
+        return set(document["components"]["schemas"][name]["properties"])
+
+    assert {"Path", "Key"} <= list_fields("/cluster/restore")
+    assert "Volume" in list_fields("/cluster/volume-restores")
+
+
+def test_two_types_of_one_name_are_refused() -> None:
+    def list_routes(path: str, module: str) -> Any:
+        def endpoint() -> None: ...
+
+        router = Router()
+        body = msgspec.defstruct("Body", [(module, str)], module=module)
+        router.post(path, openapi_extra=describe(None, request=body))(endpoint)
+        return router.routes
+
+    own = list_routes("/cluster/restore", "first")
+    forwarded = list_routes("/cluster/volume-restores", "second")
+
+    with pytest.raises(ValueError, match=r"share a name: first\.Body, second\.Body"):
+        build_document(own, forwarded)
+
+
+@pytest.mark.parametrize("version", DOCUMENTED_RELEASES)
+def test_clients_of_a_releases_document_keep_working(document: Any, version: str) -> None:
+    released = read_document(version)
+    if version == "0.4.0":
+        # Its document gave this route the body of another. The route took the body of 0.3.0.
+        schemas = released["components"]["schemas"]
+        schemas["Corrected"] = read_document("0.3.0")["components"]["schemas"]["RestoreRequest"]
+        body = released["paths"]["/cluster/restore"]["post"]["requestBody"]
+        body["content"]["application/json"]["schema"] = {"$ref": "#/components/schemas/Corrected"}
+
+    assert list_breaks(released, document) == []
 
 
 async def test_failed_build_is_reported_and_tried_again(

@@ -65,6 +65,7 @@ RENAMED: Mapping[str, str] = {
     "LastAllocated": "LastGiven",
     "MemberAddress": "Seat",
     "MemberTable": "Roster",
+    "NetworkConfigReference": "ConfigReference",
     "PortMapping": "Publication",
     "PortRequest": "Wanted",
     "VxlanTunnel": "Tunnel",

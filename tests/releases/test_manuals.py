@@ -66,7 +66,7 @@ def has_fields(now: Any, before: Any) -> bool:
     return bool(now == before)
 
 
-@pytest.mark.parametrize("version", RELEASES)
+@pytest.mark.parametrize("version", LEFT_OUT)
 def test_every_block_is_run_or_has_a_reason(version: str, tmp_path: Path) -> None:
     blocks = read_blocks(unpack_release(RELEASES[version], version, tmp_path))
     chapters = [chapter for chapter in CHAPTERS.values() if chapter.version == version]

@@ -11,11 +11,11 @@ from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.tunnel.tunnels import OpenStream
 from skep.api.ids import new_object_id
-from skep.api.types.restores import RestorePlan, RestoreRequest
+from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
 
 
 async def restore_volume(
-    env: ClusterEnv, open_stream: OpenStream, request: RestoreRequest
+    env: ClusterEnv, open_stream: OpenStream, request: VolumeRestoreRequest
 ) -> RestorePlan:
     """Choose a volume's data and its node, and start the restore unless it is a dry run.
 

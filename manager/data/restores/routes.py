@@ -21,8 +21,8 @@ from skep.api.types.restores import (
     RecoveryPlan,
     RecoveryRequest,
     RestorePlan,
-    RestoreRequest,
     SnapshotList,
+    VolumeRestoreRequest,
 )
 
 router = APIRouter()
@@ -47,10 +47,12 @@ async def get_snapshots(request: Request, env: Cluster, query: Query) -> JsonRes
 
 
 @router.post(
-    "/cluster/volume-restores", openapi_extra=describe(RestorePlan, request=RestoreRequest)
+    "/cluster/volume-restores", openapi_extra=describe(RestorePlan, request=VolumeRestoreRequest)
 )
 async def post_restore(
-    request: Request, env: Cluster, restore: Annotated[RestoreRequest, body(RestoreRequest)]
+    request: Request,
+    env: Cluster,
+    restore: Annotated[VolumeRestoreRequest, body(VolumeRestoreRequest)],
 ) -> JsonResponse:
     """Start restoring a volume from a snapshot or from a kept copy."""
     annotate_request(request.scope, env, [restore.As or restore.Volume])

@@ -270,7 +270,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         ),
         "IPAMConfig": classify("Subnet IPRange Gateway AuxiliaryAddresses"),
         "IPAM": classify("Driver", Options=CREDENTIALS),
-        "ConfigReference": classify("Network"),
+        "NetworkConfigReference": classify("Network"),
         "EndpointResource": classify("Name EndpointID MacAddress IPv4Address IPv6Address"),
         "PeerInfo": classify("Name IP"),
         "NetworkTaskInfo": classify("Name EndpointID EndpointIP Info"),

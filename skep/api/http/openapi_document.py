@@ -52,11 +52,20 @@ class _DescribedRoute:
         return [self.request, self.description.response, *query_types]
 
 
-def build_document(routes: Sequence[RouteSpec]) -> Document:
-    """Build the document from all routes that have a description and an operation table entry."""
+def build_document(routes: Sequence[RouteSpec], forwarded: Sequence[RouteSpec] = ()) -> Document:
+    """Build the document from all routes that have a description and an operation table entry.
+
+    forwarded:  the routes of another process. They describe the operations that `routes` lack.
+    Errors:     ValueError if two types have the same name.
+    """
     described = list(_find_described_routes(routes))
+    own = {route.operation.name for route in described}
+    described += [x for x in _find_described_routes(forwarded) if x.operation.name not in own]
     types = [ErrorBody, *(kind for route in described for kind in route.types)]
     schemas, components = msgspec.json.schema_components(types, ref_template=_REF_TEMPLATE)
+    # msgspec tells such types apart by their modules, which generated clients must not depend on.
+    if ambiguous := sorted(name for name in components if "." in name):
+        raise ValueError(f"types of the API share a name: {', '.join(ambiguous)}")
     schema_by_type = dict(zip(types, schemas, strict=True))
     router = APIRouter()
     for route in described:

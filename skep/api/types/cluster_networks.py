@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from skep.api.types.networks import ConfigReference
+from skep.api.types.networks import NetworkConfigReference
 from skep.api.types.objects import Annotations, ClusterObject, Driver, Uint
 
 MAX_HOST_NETWORKS: Final = 64
@@ -95,7 +95,7 @@ class NetworkSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
     Attachable: bool = False
     Ingress: bool = False
     IPAMOptions: IPAMOptions | None = None
-    ConfigFrom: ConfigReference | None = None
+    ConfigFrom: NetworkConfigReference | None = None
     Scope: str = ""
 
 

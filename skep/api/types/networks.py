@@ -63,7 +63,7 @@ class IPAM(Struct, frozen=True):
     Config: list[IPAMConfig] = field(default_factory=list)
 
 
-class ConfigReference(Struct, frozen=True):
+class NetworkConfigReference(Struct, frozen=True):
     """The network whose configuration is used; "" for none."""
 
     Network: str = ""
@@ -137,7 +137,7 @@ class Network(Struct, frozen=True, kw_only=True):
     Internal: bool = False
     Attachable: bool = False
     Ingress: bool = False
-    ConfigFrom: ConfigReference = ConfigReference()
+    ConfigFrom: NetworkConfigReference = NetworkConfigReference()
     ConfigOnly: bool = False
     Containers: dict[str, EndpointResource] | UnsetType = UNSET
     Options: dict[str, str] = field(default_factory=dict)
@@ -158,7 +158,7 @@ class NetworkCreateRequest(Struct, frozen=True, kw_only=True):
     Attachable: bool = False
     Ingress: bool = False
     ConfigOnly: bool = False
-    ConfigFrom: ConfigReference | None = None
+    ConfigFrom: NetworkConfigReference | None = None
     IPAM: IPAM | None = None
     EnableIPv4: bool | None = None
     EnableIPv6: bool | None = None

@@ -38,7 +38,7 @@ class SnapshotList(Struct, frozen=True, kw_only=True):
     Failures: list[str] = field(default_factory=list)
 
 
-class RestoreRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class VolumeRestoreRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The volume to restore, by default from its newest snapshot, and the place for its data.
 
     At:        take the newest snapshot that is not after this time, in RFC 3339.

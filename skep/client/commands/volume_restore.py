@@ -11,9 +11,9 @@ from skep.api.types.restores import (
     RESPONSE_TIMEOUT_S,
     PlannedVolume,
     RestorePlan,
-    RestoreRequest,
     SnapshotList,
     SnapshotStatus,
+    VolumeRestoreRequest,
 )
 from skep.api.types.volume_operations import (
     VolumeOperationKind,
@@ -165,7 +165,7 @@ def _restore(args: argparse.Namespace) -> ExitCode:
         # An unset shell variable must not turn `--as "$NAME"` into a restore of the volume itself.
         if getattr(args, flag) == "":
             raise UsageError(f"--{'as' if flag == 'name' else flag.replace('_', '-')} is empty")
-    request = RestoreRequest(
+    request = VolumeRestoreRequest(
         Volume=args.volume,
         At=args.at or "",
         Snapshot=args.snapshot or "",

@@ -16,7 +16,7 @@ from manager.orchestrator.claims.operations import release_claim
 from manager.services.create import create_service
 from skep.api.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from skep.api.types.backups import BackupRequest
-from skep.api.types.restores import RecoveryRequest, RestoreRequest
+from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
 from skep.api.types.volume_operations import MoveRequest
 from tests.stateful.cluster import NODES
 from tests.stateful.data.cluster import DataCluster
@@ -85,7 +85,7 @@ class DataMachine(ClusterMachine):
     @rule(pick=picks, to=targets, pause_s=pauses, fault=faults, victim=picks)
     def restore(self, pick, to, pause_s, fault, victim):
         cluster = self.cluster
-        request = RestoreRequest(Volume=self.pick_volume(pick), Node=to, Replace=True)
+        request = VolumeRestoreRequest(Volume=self.pick_volume(pick), Node=to, Replace=True)
         operation = restore_volume(cluster.env, cluster.open_stream, request)
         self._operate(operation, pause_s, fault, victim)
 

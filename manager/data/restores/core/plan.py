@@ -34,7 +34,7 @@ from manager.state.refs import resolve
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.restores import RestorePlan, RestoreRequest
+from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
 from skep.process.times import from_api_time
 
 _NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")
@@ -50,7 +50,7 @@ def check_volume_name(name: str) -> None:
         )
 
 
-def check_request(request: RestoreRequest) -> None:
+def check_request(request: VolumeRestoreRequest) -> None:
     """Refuse a request with malformed or contradictory parts. Errors: InvalidArgument."""
     for name in (request.Volume, *filter(None, (request.As, request.Copy))):
         check_volume_name(name)
@@ -72,7 +72,7 @@ def check_request(request: RestoreRequest) -> None:
 def plan_restore(
     tx: Transaction,
     rights: Rights | Unrestricted,
-    request: RestoreRequest,
+    request: VolumeRestoreRequest,
     snapshots: Sequence[StoredSnapshot],
     operation_id: str,
 ) -> RestorePlan:
@@ -120,7 +120,7 @@ def plan_restore(
 
 
 def _find_source(
-    state: State, rights: Rights | Unrestricted, request: RestoreRequest
+    state: State, rights: Rights | Unrestricted, request: VolumeRestoreRequest
 ) -> DataLocation | None:
     try:
         return find_location(state, request.Volume, rights)
@@ -128,7 +128,9 @@ def _find_source(
         return None
 
 
-def _find_copy(state: State, rights: Rights | Unrestricted, request: RestoreRequest) -> NodeVolume:
+def _find_copy(
+    state: State, rights: Rights | Unrestricted, request: VolumeRestoreRequest
+) -> NodeVolume:
     node_id = resolve(NODES, state.nodes, request.Node).id if request.Node else ""
     copies = [
         copy
@@ -150,7 +152,7 @@ def _find_copy(state: State, rights: Rights | Unrestricted, request: RestoreRequ
 
 def _check_target(
     state: State,
-    request: RestoreRequest,
+    request: VolumeRestoreRequest,
     location: DataLocation,
     group: DataGroup,
     stored: StoredSnapshot | None,
@@ -178,7 +180,7 @@ def _check_target(
 
 def _choose_target(
     state: State,
-    request: RestoreRequest,
+    request: VolumeRestoreRequest,
     location: DataLocation,
     group: DataGroup,
     volume: RestoredVolume,

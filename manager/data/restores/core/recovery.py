@@ -28,7 +28,7 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
 from skep.api.types.claims import describe_data
 from skep.api.types.node_volumes import VolumeStorage
-from skep.api.types.restores import RestorePlan, RestoreRequest
+from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 
@@ -184,7 +184,7 @@ def _choose_volumes(
         owner = next((c.owner for c in group.claims if source in c.sources), request.owner)
         stored, warnings, lack = None, list[str](), ""
         try:
-            choice = choose_snapshot(state, RestoreRequest(Volume=source), snapshots, owner)
+            choice = choose_snapshot(state, VolumeRestoreRequest(Volume=source), snapshots, owner)
             stored, warnings = choice.stored, choice.warnings
         except NoSuchSnapshot as error:
             lack = error.message if snapshots else f"{describe_data(source)} has no backup"

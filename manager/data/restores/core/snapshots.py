@@ -16,7 +16,7 @@ from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.restores import RestoreRequest, SnapshotStatus
+from skep.api.types.restores import SnapshotStatus, VolumeRestoreRequest
 from skep.api.types.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
 
@@ -131,7 +131,10 @@ def render_snapshot(stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
 
 
 def choose_snapshot(
-    state: State, request: RestoreRequest, snapshots: Sequence[StoredSnapshot], owner: str | None
+    state: State,
+    request: VolumeRestoreRequest,
+    snapshots: Sequence[StoredSnapshot],
+    owner: str | None,
 ) -> SnapshotChoice:
     """Choose among the snapshots of a volume. `owner` is its stack; None if the volume is gone.
 
@@ -162,7 +165,9 @@ def choose_snapshot(
     return SnapshotChoice(chosen, warnings)
 
 
-def _find_by_id(request: RestoreRequest, snapshots: Sequence[StoredSnapshot]) -> StoredSnapshot:
+def _find_by_id(
+    request: VolumeRestoreRequest, snapshots: Sequence[StoredSnapshot]
+) -> StoredSnapshot:
     matches = {s.snapshot.ID: s for s in snapshots if s.snapshot.ID.startswith(request.Snapshot)}
     if not matches:
         raise NoSuchSnapshot(
@@ -177,7 +182,7 @@ def _find_by_id(request: RestoreRequest, snapshots: Sequence[StoredSnapshot]) ->
 
 
 def _select_cluster(
-    request: RestoreRequest, snapshots: Sequence[StoredSnapshot]
+    request: VolumeRestoreRequest, snapshots: Sequence[StoredSnapshot]
 ) -> list[StoredSnapshot]:
     if not snapshots:
         raise NoSuchSnapshot(f"the volume {request.Volume} has no backup")
@@ -222,7 +227,7 @@ def _select_scope(
 
 
 def _select_until(
-    request: RestoreRequest, snapshots: Sequence[StoredSnapshot]
+    request: VolumeRestoreRequest, snapshots: Sequence[StoredSnapshot]
 ) -> Sequence[StoredSnapshot]:
     if not request.At:
         return snapshots

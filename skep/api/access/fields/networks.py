@@ -8,7 +8,7 @@ from typing import Final
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import Requirement
 from skep.api.types.access import AccessScope, Entitlement
-from skep.api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateRequest
+from skep.api.types.networks import IPAM, IPAMConfig, NetworkConfigReference, NetworkCreateRequest
 
 _HOST_NETWORKING: Final = Entitlement.HOST_NETWORKING
 _HARMLESS_DRIVERS: Final = frozenset({"", "bridge", "overlay"})
@@ -83,7 +83,9 @@ def _list_ipam_requirements(ipam: IPAM, field: str) -> list[Requirement]:
     ]
 
 
-def _list_config_from_requirements(config_from: ConfigReference, field: str) -> list[Requirement]:
+def _list_config_from_requirements(
+    config_from: NetworkConfigReference, field: str
+) -> list[Requirement]:
     return require_if(config_from.Network, field, _HOST_NETWORKING)
 
 

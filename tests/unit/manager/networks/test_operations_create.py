@@ -16,14 +16,14 @@ from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.tasks import get_min_wire_version
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateRequest
+from skep.api.types.networks import IPAM, IPAMConfig, NetworkConfigReference, NetworkCreateRequest
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from tests.fakes.small_cluster import small_cluster
 
 NET = NetworkCreateRequest(Name="net", Driver="overlay")
 LAN = NetworkCreateRequest(Name="lan", Driver="macvlan", Scope="swarm")
-CONFIG = ConfigReference("conf")
+CONFIG = NetworkConfigReference("conf")
 SUBNET = IPAM(Config=[IPAMConfig("10.7.0.0/24")])
 
 

@@ -98,7 +98,7 @@ networks.NetworkDisconnectRequest Container Force: engine/containers/connect
 networks.NetworkCreateRequest Name Driver Scope Internal Attachable Ingress: engine/networks/create
 networks.NetworkCreateRequest ConfigOnly ConfigFrom IPAM Options Labels: engine/networks/create
 networks.NetworkCreateRequest EnableIPv4 EnableIPv6: engine/networks/subnets
-networks.ConfigReference Network: engine/networks/config_only
+networks.NetworkConfigReference Network: engine/networks/config_only
 networks.IPAM Driver Options Config: manager/networks/operations
 networks.IPAMConfig Subnet IPRange Gateway AuxiliaryAddresses: engine/networks/subnets
 volumes.VolumeCreateRequest Name Driver DriverOpts Labels ClusterVolumeSpec: engine/routes/volumes

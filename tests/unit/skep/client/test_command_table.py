@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.client.command_line import CommandParser, find_command
-from skep.client.command_table import ENTRIES, Entry, list_children, load_command
+from skep.client.command_table import ENTRIES, SECTIONS, Entry, list_children, load_command
 from skep.client.exit_codes import ExitCode
 from skep.client.main import main
 
@@ -62,6 +62,12 @@ def test_listings_have_formats_and_waits_have_a_timeout(entry: Entry) -> None:
         assert "--format" in flags
     if flags & {"--watch", "--wait", "--detach"} and entry.name not in ("top", "status"):
         assert "--timeout" in flags
+
+
+def test_no_two_entries_have_the_same_name() -> None:
+    names = [entry.name for entries in SECTIONS.values() for entry in entries]
+
+    assert [name for name in names if names.count(name) > 1] == []
 
 
 def test_every_command_is_in_a_group_and_no_group_is_empty() -> None:

@@ -9,7 +9,7 @@ from skep.api.access.principal import SYSTEM
 from skep.api.access.request import AccessRequest, AuditAnnotations
 from skep.api.access.table import find_operation
 from skep.api.http.principals import ACCESS_KEY
-from skep.api.types.restores import RecoveryRequest, RestoreRequest
+from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
 
@@ -30,7 +30,7 @@ def audit(world, route, path, body):
 
 def test_record_of_a_restore_names_both_volumes_and_the_snapshot(world) -> None:
     snapshot = world.back_up("shop_pg")
-    body = RestoreRequest(Volume="shop_pg", As="cart_pg", Node="w2")
+    body = VolumeRestoreRequest(Volume="shop_pg", As="cart_pg", Node="w2")
 
     record = audit(world, post_restore, "/cluster/volume-restores", body)
 

@@ -20,7 +20,7 @@ from manager.state.queries.targets import is_live_task
 from manager.state.refs import get_cluster
 from skep.api.types import volume_steps as steps
 from skep.api.types.node_volumes import InventoryReport, ReportedVolume
-from skep.api.types.restores import RecoveryRequest, RestoreRequest
+from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
 from skep.api.types.tasks import TaskState
 from skep.process.times import HOUR_NS, to_api_time
 from tests.fakes.tunnels import FakeStream, FakeTunnels
@@ -167,7 +167,7 @@ class Restores(Teams, DataShop):
         return self.call(listing)
 
     def start_restore(self, volume, user="root", **fields):
-        request = RestoreRequest(Volume=volume, **fields)
+        request = VolumeRestoreRequest(Volume=volume, **fields)
         return self.call(restore_volume(self.env_of(user), self.nodes.open, request))
 
     def restore(self, volume, user="root", **fields):

@@ -1,15 +1,19 @@
 """The table of labels is complete, and is the only place that names them."""
 
 import ast
+import pkgutil
 import re
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 import skep
+from skep.api.labels import table
 from skep.api.labels.registry import LABELS, find_label
+from skep.api.labels.row import Label
 
 ROOT = Path(skep.__file__).parents[1]
 FAMILIES = "|".join({re.escape(name.split(".")[1]) for name in LABELS})
@@ -36,6 +40,14 @@ def mentions():
         for name in NAME.findall(node.value)
         if not NO_LABELS.fullmatch(name)
     ]
+
+
+def test_no_two_rows_have_the_same_name():
+    """The registry would keep only one of them."""
+    modules = pkgutil.iter_modules(table.__path__, f"{table.__name__}.")
+    values = [x for module in modules for x in vars(import_module(module.name)).values()]
+
+    assert [x.name for x in values if isinstance(x, Label) and LABELS.get(x.name) is not x] == []
 
 
 def test_only_the_table_spells_the_key_of_a_label(mentions):
