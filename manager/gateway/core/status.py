@@ -6,6 +6,9 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from msgspec import Struct
+from msgspec.structs import replace
+
 from manager.gateway.core.acme_settings import load_acme_settings
 from manager.gateway.core.certificate_secrets import (
     describe_validity_error,
@@ -41,6 +44,11 @@ _SERVICE_PROBLEM: Final = re.compile(r"service (\w+): .*?(?:; (?=service \w+: )|
 _EXPIRY_WARNING_NS: Final = 14 * DAY_NS
 
 
+class _AcmeProblem(Struct, frozen=True):
+    message: str
+    has_failed: bool
+
+
 def build_gateway_status(
     view: View, reports: Mapping[str, GatewayReport] | None, now_ns: int
 ) -> GatewayStatus:
@@ -51,15 +59,22 @@ def build_gateway_status(
         if not service.is_removed
     ]
     served = get_served_certificates(view)
+    acme_problems = {
+        host: problem
+        for host in _list_https_hosts(view)
+        if (problem := _find_acme_problem(view, host, now_ns))
+    }
+    order_errors = {host: x.message for host, x in acme_problems.items() if x.has_failed}
     routes = [
-        route for service in services for route in _iter_route_statuses(view, service, served)
+        replace(route, CertificateError=order_errors.get(route.Host, ""))
+        for service in services
+        for route in _iter_route_statuses(view, service, served)
     ]
     problems: list[str] = []
     for service in services:
         problems += _iter_secret_problems(view, service, now_ns)
         problems += iter_option_problems(view, service)
-    for host in _list_https_hosts(view):
-        problems += _iter_acme_problems(view, host, now_ns)
+    problems += (problem.message for problem in acme_problems.values())
     problems += iter_default_host_problems(view)
     problems += iter_older_node_problems(view, services)
     problems += iter_offline_node_problems(view, services)
@@ -137,15 +152,14 @@ def _iter_secret_problems(view: View, service: Service, now_ns: int) -> Iterator
         )
 
 
-def _iter_acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
+def _find_acme_problem(view: View, host: str, now_ns: int) -> _AcmeProblem | None:
     changed_ns = get_acme_service_update_ns(view, host)
     if changed_ns is None:
-        return
+        return None
     try:
         settings = load_acme_settings(view)
     except InvalidSpec as error:
-        yield f"no certificate can be ordered: {error.reason}"
-        return
+        return _AcmeProblem(f"no certificate can be ordered: {error.reason}", has_failed=True)
     stored = view.unfiltered.certificates.get(certificate_id(host))
     issued, failure = (stored.issued, stored.failure) if stored else (None, None)
     reason = ORDER_IN_PROGRESS
@@ -154,12 +168,15 @@ def _iter_acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
         next_attempt = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"
         reason = f"{failure.reason}; the next attempt is {next_attempt}"
     if issued is None:
-        yield f"{host} has no certificate from the CA yet: {reason}"
+        summary = f"{host} has no certificate from the CA yet"
     elif issued.not_after_ns <= now_ns:
-        yield f"the certificate of {host} expired at {format_time(issued.not_after_ns)}: {reason}"
+        summary = f"the certificate of {host} expired at {format_time(issued.not_after_ns)}"
     elif failure is not None and failure.settings == settings.digest:
         expiry = format_time(issued.not_after_ns)
-        yield f"the certificate of {host} expires at {expiry}, and its renewal failed: {reason}"
+        summary = f"the certificate of {host} expires at {expiry}, and its renewal failed"
+    else:
+        return None
+    return _AcmeProblem(f"{summary}: {reason}", has_failed=failure is not None)
 
 
 def _iter_node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Iterator[str]:

@@ -208,7 +208,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ExecInspectResponse": classify("ID ContainerID DetachKeys"),
     },
     "skep.api.types.gateway": {
-        "RouteStatus": classify("Service Host Path Certificate ExpiresAt RedirectTo Guards"),
+        "RouteStatus": classify("Service Host Path Certificate ExpiresAt RedirectTo Guards", CertificateError=MESSAGE),
         "GatewayStatus": classify(Problems=MESSAGE),
     },
     "skep.api.types.hazards": {

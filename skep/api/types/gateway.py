@@ -250,6 +250,7 @@ class RouteStatus(Struct, frozen=True, kw_only=True):
 
     Certificate: `acme`, `secret NAME`, or "" for plain HTTP. ExpiresAt: "" without a certificate.
     RedirectTo: the host name to which this one redirects. Guards: the labels that keep clients out.
+    CertificateError: the failure of the last order of the host's certificate, if any.
     """
 
     Service: str
@@ -261,6 +262,7 @@ class RouteStatus(Struct, frozen=True, kw_only=True):
     ExpiresAt: str = ""
     RedirectTo: str = ""
     Guards: list[str] = []
+    CertificateError: str = ""
 
 
 class GatewayStatus(Struct, frozen=True, kw_only=True):

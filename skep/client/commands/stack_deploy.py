@@ -16,6 +16,8 @@ from msgspec.structs import replace
 
 from skep.api.compatibility import STACK_BUILDS
 from skep.api.errors import InvalidArgument, SkepError
+from skep.api.labels.table.http import HTTP_CERTIFICATE
+from skep.api.types.gateway import GatewayStatus
 from skep.api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
@@ -25,6 +27,7 @@ from skep.api.types.stacks import (
     StackDeployResponse,
     StackPlan,
     StackRollbackRequest,
+    StackSpec,
 )
 from skep.client.command import Command, UsageError
 from skep.client.commands.stack import add_stack_argument
@@ -249,7 +252,23 @@ def _deploy(args: argparse.Namespace) -> int:
         from skep.client.commands.stack_builds import build_images  # noqa: PLC0415 - slow to import
 
         request = build_images(api, args, request, builds)
-    return _start_and_wait(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
+    exit_code = _start_and_wait(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
+    if exit_code == ExitCode.OK:
+        print_warnings(_fetch_certificate_errors(api, request.Spec))
+    return exit_code
+
+
+def _fetch_certificate_errors(api: ApiClient, spec: StackSpec) -> list[str]:
+    """Return the failed orders of a stack's certificates, for which its deploy does not wait."""
+    names = {service.Name for service in spec.Services if HTTP_CERTIFICATE.name in service.Labels}
+    if not names:
+        return []
+    try:
+        routes = api.get("/cluster/gateway", GatewayStatus).Routes
+    except SkepError as error:  # the deploy has succeeded anyway
+        return [f"cannot check the stack's certificates: {error.message}"]
+    errors = (route.CertificateError for route in routes if route.Service in names)
+    return [f"{error}. See `skep gateway status`." for error in dict.fromkeys(errors) if error]
 
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:

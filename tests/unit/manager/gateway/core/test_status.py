@@ -71,3 +71,17 @@ async def test_follower_reports_that_node_problems_are_unknown():
         status = build_gateway_status(cluster.services.store.view(), None, NOW_NS)
 
     assert status.Problems == ["the leader did not answer, so problems of nodes are unknown"]
+
+
+async def test_only_the_route_whose_order_has_failed_has_an_error():
+    async with https_cluster() as cluster:
+        cluster.acme.failing.add("bad.test")
+        await cluster.services.create(https_spec("bad.test,good.test", "acme"))
+        ordering = build_gateway_status(cluster.services.store.view(), {}, NOW_NS)
+        await cluster.elect()
+        await cluster.until(lambda: "no such" in str(cluster.problems()))
+        bad, good = build_gateway_status(cluster.services.store.view(), {}, NOW_NS).Routes
+
+    assert [route.CertificateError for route in ordering.Routes] == ["", ""]
+    assert bad.CertificateError.startswith("bad.test has no certificate from the CA yet: no such")
+    assert good.CertificateError == ""
