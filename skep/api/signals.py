@@ -1,15 +1,21 @@
-"""Parse a signal's name or number, as in --signal and STOPSIGNAL."""
+"""Parse a signal's name or number, as in --signal and STOPSIGNAL.
+
+These are Linux's signals. A client's `signal` module has other numbers on macOS, and few names on
+Windows.
+"""
 
 from __future__ import annotations
 
-import signal
-
 from skep.api.errors import InvalidArgument
 
-KILL = int(signal.SIGKILL)
-TERM = int(signal.SIGTERM)
+KILL, TERM = 9, 15
 _RTMIN, _RTMAX = 34, 64
-_BY_NAME = {member.name.removeprefix("SIG"): int(member) for member in signal.Signals} | {
+_NAMES = (
+    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
+    "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU",
+    "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
+)  # fmt: skip
+_BY_NAME = {name: number for number, name in enumerate(_NAMES, 1)} | {
     "RTMIN": _RTMIN,
     "RTMAX": _RTMAX,
     **{f"RTMIN+{n}": _RTMIN + n for n in range(1, 16)},

@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 import base64
 import functools
+import os
+import sys
 
 import msgspec
 from msgspec import Struct
@@ -63,6 +65,17 @@ def _find_stored(auths: dict[str, AuthConfig], key: str) -> AuthConfig:
     return replace(entry, username=username, password=password, auth="")
 
 
+def _find_program(name: str) -> str:
+    """Return the program to start. Windows itself finds only `.exe`, but gcloud's is a `.cmd`."""
+    if sys.platform == "win32":
+        # Not `shutil.which`, which prefers the working directory there.
+        for directory in filter(os.path.isabs, os.get_exec_path()):
+            for suffix in (".exe", ".cmd", ".bat"):
+                if os.path.isfile(path := os.path.join(directory, name + suffix)):
+                    return path
+    return name
+
+
 @functools.cache
 def _ask_helper(program: str, key: str) -> AuthConfig:
     import subprocess  # noqa: PLC0415 - slow to import
@@ -70,7 +83,7 @@ def _ask_helper(program: str, key: str) -> AuthConfig:
     failure = f"cannot get the credentials for {key} from {program}"
     try:
         result = subprocess.run(
-            [program, "get"],
+            [_find_program(program), "get"],
             input=key.encode(),
             stdout=subprocess.PIPE,
             timeout=_HELPER_TIMEOUT_S,

@@ -19,6 +19,7 @@ class ScriptedDaemon:
         default_factory=dict
     )
     requests: list[str] = field(default_factory=list)
+    bodies: list[bytes] = field(default_factory=list)
     connections: int = 0
 
 
@@ -45,7 +46,7 @@ def serve_script() -> Iterator[ScriptedDaemon]:
 
         def do_GET(self) -> None:
             daemon.requests.append(f"{self.command} {self.path}")
-            self.rfile.read(int(self.headers.get("Content-Length", "0")))
+            daemon.bodies.append(self.rfile.read(int(self.headers.get("Content-Length", "0"))))
             response = daemon.responses.get(self.path.partition("?")[0])
             if callable(response):
                 response(self)

@@ -1,14 +1,14 @@
-"""Read the phrases that a bundle's messages may keep: Skep's own, and those of the system."""
+"""Read the phrases that a bundle's messages may keep: Skep's own, and those of Linux."""
 
 from __future__ import annotations
 
-import errno
 import os
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 from typing import Final
 
+from skep.client.bundle.core.linux_errors import LINUX_ERRORS
 from skep.client.bundle.core.messages import WordPair, list_word_pairs, split_phrase
 
 _INSTALL_DIR: Final = Path(__file__).parents[3]
@@ -38,12 +38,12 @@ _FOREIGN_PHRASES: Final = (
 
 @cache
 def read_word_pairs() -> frozenset[WordPair]:
-    """Return the pairs of words in this installation's messages, and in the system's errors."""
+    """Return the pairs of words in this installation's messages, and in Linux's errors."""
     return frozenset(_iter_word_pairs())
 
 
 def _iter_word_pairs() -> Iterator[WordPair]:
-    for phrase in (*_FOREIGN_PHRASES, *map(os.strerror, errno.errorcode)):
+    for phrase in (*_FOREIGN_PHRASES, *LINUX_ERRORS):
         yield from split_phrase(phrase)
     for package in _PACKAGES:
         for directory, subdirectories, names in os.walk(_INSTALL_DIR / package):

@@ -64,7 +64,7 @@ def save_key(file: Path, key: str) -> None:
     except FileExistsError as error:
         raise Conflict(f"another backup has just created {file}: run the command again") from error
     try:
-        with os.fdopen(descriptor, "w", encoding="ascii") as stream:
+        with os.fdopen(descriptor, "w", encoding="ascii", newline="\n") as stream:
             stream.write(f"{key}\n")
             stream.flush()
             if stat.S_ISREG(os.fstat(descriptor).st_mode):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import stat
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +17,7 @@ from skep.client.compose.core.project_files import (
 
 # Placeholders that keep an empty directory in a repository, and metadata of file managers.
 _IGNORED_NAMES: Final = frozenset({".gitkeep", ".gitignore", ".keep", ".DS_Store"})
+_PROGRAM_MAGICS: Final = (b"#!", b"\x7fELF")
 
 
 class _Unsendable(Exception):
@@ -85,4 +87,6 @@ def _read_file(path: Path) -> LocalFile:
         data = file.read(MAX_FILE_BYTES + 1)
     if len(data) > MAX_FILE_BYTES:
         raise _Unsendable(f"{path.name} is not smaller than {(MAX_FILE_BYTES + 1) >> 10} KiB")
+    if sys.platform == "win32":  # it has no executable bit, so give programs one
+        return LocalFile(data, 0o755 if data.startswith(_PROGRAM_MAGICS) else 0o644, 0, 0)
     return LocalFile(data, stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid)

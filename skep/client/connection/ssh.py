@@ -14,6 +14,7 @@ from contextlib import suppress
 from skep.api.errors import Unauthenticated, Unsupported
 from skep.client.connection.transport import RelayNotFound
 from skep.client.core.endpoint import Endpoint
+from skep.client.interrupts import take_item
 
 _CHUNK_BYTES = 256 * 1024
 _MAX_QUEUED_CHUNKS = 8
@@ -62,10 +63,7 @@ class SshTransport:
     def recv(self, max_bytes: int) -> bytes:
         """See Transport."""
         while not self._unread and not self._is_at_end and not self._is_closed:
-            try:
-                chunk = self._chunks.get(timeout=self._timeout_s)
-            except queue.Empty:
-                raise TimeoutError("timed out") from None
+            chunk = take_item(self._chunks, self._timeout_s)
             self._unread = chunk if self.has_begun else self._skip_banner(chunk)
             if not chunk or len(self.banner) > _MAX_BANNER_BYTES:
                 self._is_at_end = True

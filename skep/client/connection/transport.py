@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import select
 import socket
+import sys
 from contextlib import suppress
 from typing import Protocol
 
 from skep.api.errors import Unauthenticated, Unsupported
 from skep.client.core.endpoint import Endpoint
+from skep.client.interrupts import split_timeout
 
 
 class RelayNotFound(Unsupported):
@@ -53,6 +56,8 @@ class SocketTransport:
 
     def recv(self, max_bytes: int) -> bytes:
         """See Transport."""
+        if sys.platform == "win32":
+            _wait_until_readable(self._socket)
         return self._socket.recv(max_bytes)
 
     def sendall(self, data: bytes) -> None:
@@ -68,6 +73,17 @@ class SocketTransport:
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
         self._socket.close()
+
+
+def _wait_until_readable(sock: socket.socket) -> None:
+    """Wait for data, so that Ctrl-C works. A short time-out would also limit a writing thread."""
+    for timeout_s in split_timeout(sock.gettimeout()):
+        try:
+            if select.select([sock], [], [], timeout_s)[0]:
+                return
+        except ValueError:
+            raise ConnectionError("the connection is closed") from None
+    raise TimeoutError("timed out")
 
 
 def _connect_unix(endpoint: Endpoint, timeout_s: float) -> socket.socket:
@@ -95,5 +111,6 @@ def _connect_tcp(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (("KEEPIDLE", 15), ("KEEPALIVE", 15), ("KEEPINTVL", 5), ("KEEPCNT", 6)):
         if option := getattr(socket, f"TCP_{name}", None):  # availability varies by platform
-            sock.setsockopt(socket.IPPROTO_TCP, option, value)
+            with suppress(OSError):  # Python may know an option that the system lacks
+                sock.setsockopt(socket.IPPROTO_TCP, option, value)
     return sock

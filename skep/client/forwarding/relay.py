@@ -8,7 +8,6 @@ from __future__ import annotations
 import argparse
 import errno
 import ipaddress
-import os
 import re
 import socket
 import struct
@@ -67,7 +66,8 @@ def listen(stack: ExitStack, addresses: Iterable[str], port: int) -> list[socket
             except OSError as error:
                 if address == "localhost" and listeners and error.errno in _NO_IPV6_ERRNOS:
                     continue
-                reason = os.strerror(error.errno) if error.errno else error
+                # `os.strerror` does not know the socket errors of Windows.
+                reason = (error.strerror or str(error)).partition(" (while attempting")[0]
                 raise SkepError(f"cannot listen on port {port} of {host}: {reason}") from error
             listeners.append(stack.enter_context(listener))
             port = listener.getsockname()[1]

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from skep.api.errors import SkepError
 from skep.client.connection.api_client import ApiClient
+from skep.client.interrupts import take_item
 from skep.client.machines.core.destination import Destination
 from skep.client.machines.core.facts import Login
 
@@ -97,7 +98,7 @@ def run_in_parallel(function: Callable[[T], R], items: Iterable[T]) -> list[R | 
         # Unlike the threads of an executor, these do not delay the exit after Ctrl-C.
         threading.Thread(target=call, args=(item, outcomes[-1]), daemon=True).start()
     results: list[R | SkepError] = []
-    for result in [outcome.get() for outcome in outcomes]:
+    for result in [take_item(outcome) for outcome in outcomes]:
         if isinstance(result, Exception) and not isinstance(result, SkepError):
             raise result
         results.append(result)

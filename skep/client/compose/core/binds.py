@@ -133,11 +133,9 @@ class BindConverter:
             remedy = f"move it into the project, or {_COPY_TO_NODES_HINT}"
             self._add_hazard(HazardKind.NODE, name, mount, text, remedy)
         if mount.get("origin") != "project":
-            return [
-                _make_node_mount(
-                    mount, mount["source"], create_host_path=mount.get("is_short", False)
-                )
-            ]
+            is_local = mount.get("origin") == "home"
+            source = _to_node_path(mount["source"]) if is_local else mount["source"]
+            return [_make_node_mount(mount, source, create_host_path=mount.get("is_short", False))]
         path, tree = self._get_path(mount), self.trees[mount["source"]]
         source = posixpath.normpath(posixpath.join(self.node_directory, path))
         if tree is None or tree.is_empty:
@@ -153,7 +151,7 @@ class BindConverter:
 
     def _is_new_directory(self, mount: Section) -> bool:
         """Return whether the source is a missing or empty directory that nodes will create."""
-        is_file = _FILE_NAME.fullmatch(posixpath.basename(mount["source"]))
+        is_file = _FILE_NAME.fullmatch(posixpath.basename(_to_node_path(mount["source"])))
         return mount["source"] in self.empty_home_sources and mount["is_short"] and not is_file
 
     def _handle_empty_source(
@@ -314,6 +312,11 @@ def _join(directory: str, name: str) -> str:
 def _to_posix(path: PurePath | str) -> str:
     """Convert an absolute client path, which may be a Windows path, to POSIX form."""
     return posixpath.join("/", PurePath(path).as_posix())
+
+
+def _to_node_path(path: str) -> str:
+    """Return a client's path as a node takes it. A POSIX path stays as it is written."""
+    return _to_posix(path) if PurePath(path).drive else path
 
 
 def _format_path(path: str) -> str:

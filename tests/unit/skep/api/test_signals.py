@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import signal
+
 import pytest
 
 from skep.api.errors import InvalidArgument
@@ -21,3 +23,9 @@ def test_signal_names_and_numbers_are_parsed(text: str, number: int) -> None:
 def test_invalid_signals_are_refused(text: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid signal"):
         parse_signal(text)
+
+
+def test_signals_have_the_numbers_of_linux() -> None:
+    numbers = {member.name: int(member) for member in signal.Signals}
+
+    assert {name: parse_signal(name) for name in numbers} == numbers

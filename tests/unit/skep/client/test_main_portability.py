@@ -1,21 +1,26 @@
-"""The client runs without Linux and the node's libraries, and loads little at its start."""
+"""The client runs on Windows and macOS, and loads little at its start."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
 import tomllib
+from collections.abc import Iterable
+from functools import cache
 from importlib.metadata import packages_distributions
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from tests.fakes import client_systems
 from tests.fakes.scripted_daemon import ScriptedDaemon, make_rollout
+from tests.support.portable_project import write_project
 
 ROOT = Path(__file__).parents[4]
-_UNIX_MODULES = ("fcntl", "grp", "pty", "pwd", "resource", "termios", "tty")
+_PLATFORMS = ("darwin", "win32")
 _NODE_MODULES = (
     "agent",
     "skep.api.http",
@@ -36,6 +41,44 @@ _SLOW_MODULES = {
     "subprocess",
     "importlib.metadata",
 }
+_COMMANDS = (
+    "stack config --defaults 0.4.0 --format json",
+    "stack plan --resolve-image never",
+    "stack deploy --resolve-image never --quiet",
+    "stack status shop",
+    "stack history shop",
+    "stack rollback shop --detach",
+    "rollout ls --format {{.Service}}",
+    "rollout status --until-paused web",
+    "rollout promote web",
+    "secret create key html/index.html",
+    "gateway status",
+)
+_REVISION = {
+    "Number": 1, "State": "deployed", "Reason": "", "Summary": "", "Author": "", "Errors": [],
+    "CreatedAt": "2026-03-02T09:24:07Z", "EndedAt": None, "Message": "Grüße, 世界",
+}  # fmt: skip
+_RESPONSES = {
+    "/stacks/shop/settings": {"Defaults": "0.4.0", "IsNew": True},
+    "/stacks/shop/plan": {"Stack": "shop", "ID": "1", "Changes": [], "Warnings": [], "Errors": []},
+    "/stacks/shop/revisions": [_REVISION],
+    "/stacks/shop/deploy": {"Revision": 1},
+    "/stacks/shop/rollback": {"Revision": 2},
+    "/stacks/shop": {"Name": "shop", "Revision": _REVISION, "Services": []},
+    "/cluster/rollouts": [make_rollout()],
+    "/services/web/rollout": make_rollout(),
+    "/services/web/rollout/promote": make_rollout(),
+    "/secrets/create": {"ID": "1"},
+    "/cluster/gateway": {"Routes": [], "Problems": []},
+}
+
+
+class Result(NamedTuple):
+    """The outcome of one command."""
+
+    exit_code: int
+    stdout: str
+    stderr: str
 
 
 def list_libraries(platform: str) -> set[str]:
@@ -53,10 +96,12 @@ def run_python(code: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-@pytest.fixture(scope="module")
-def other_system() -> str:
-    """Return code that hides what a client on macOS or Windows lacks."""
-    installed = list_libraries("win32")
+@cache
+def start_on(platform: str) -> str:
+    """Return code that hides what a client on this platform lacks, and imports `main`."""
+    if platform == "linux":
+        return "import sys\nfrom skep.client.main import main\n"
+    installed = list_libraries(platform)
     libraries = [
         module
         for module, distributions in packages_distributions().items()
@@ -64,55 +109,96 @@ def other_system() -> str:
         and module not in ("skep", *sys.stdlib_module_names)
     ]
     return f"""
-import os, socket, sys
-import urllib.request  # on "darwin", it would load a part of Python that only macOS has
-sys.modules.update(dict.fromkeys({[*libraries, *_UNIX_MODULES, *_NODE_MODULES]}))
-sys.platform = "darwin"
-del socket.AF_UNIX, os.statvfs, os.geteuid, os.fork
+import runpy, sys
+runpy.run_path({client_systems.__file__!r})["simulate"]({platform!r})
+sys.modules.update(dict.fromkeys({[*libraries, *_NODE_MODULES]}))
 from skep.client.main import main
 """
 
 
-@pytest.mark.parametrize("platform", ["darwin", "win32"])
+def run_commands(platform: str, lines: Iterable[str], cwd: Path = ROOT) -> dict[str, Result]:
+    """Run command lines in one process; return the result of each."""
+    code = f"""{start_on(platform)}
+for line in sys.argv[1:]:
+    exit_code = main(line.split())
+    sys.stdout.buffer.write(b"\\0%d\\0" % exit_code)
+    print(end="\\0", file=sys.stderr, flush=True)
+"""
+    command = [sys.executable, "-c", code, *lines]
+    process = subprocess.run(command, cwd=cwd, capture_output=True, check=False)
+    assert process.returncode == 0, process.stderr.decode()
+    outputs, errors = process.stdout.decode().split("\0"), process.stderr.decode().split("\0")
+    results = map(Result, map(int, outputs[1::2]), outputs[::2], errors)
+    return dict(zip(command[3:], results, strict=True))
+
+
+@pytest.mark.parametrize("platform", _PLATFORMS)
 def test_other_systems_install_only_the_clients_libraries(platform: str) -> None:
     assert list_libraries(platform) <= {"h11", "msgspec", "pyyaml", "wsproto"}
 
 
-def test_every_module_of_the_client_imports_on_another_system(other_system: str) -> None:
+@pytest.mark.parametrize("platform", _PLATFORMS)
+def test_every_module_of_the_client_imports_and_has_the_facts_of_linux(platform: str) -> None:
     files = [file.relative_to(ROOT).with_suffix("") for file in ROOT.glob("skep/client/**/*.py")]
+    code = "".join(f"import {'.'.join(file.parts)}\n" for file in files)
+    code += """
+print(*map(skep.api.signals.parse_signal, ("KILL", "USR1", "ABRT", "PWR")))
+from skep.client.bundle import vocabulary
+vocabulary._PACKAGES = ()
+print(set(vocabulary.split_phrase("Structure needs cleaning")) <= vocabulary.read_word_pairs())
+"""
 
-    result = run_python(other_system + "".join(f"import {'.'.join(f.parts)}\n" for f in files))
+    result = run_python(start_on(platform) + code)
 
-    assert (result.returncode, result.stderr) == (0, "")
+    assert (result.stderr, result.stdout.splitlines()) == ("", ["9 10 6 30", "True"])
 
 
-@pytest.mark.parametrize(
-    ("line", "exit_code", "text"),
-    [
-        ("rollout ls --format {{.Service}}", 0, "web"),
-        ("rollout status --until-paused web", 0, "paused"),
-        ("doctor", 0, "no known faults"),
-        ("help", 0, "Usage"),
-        ("daemon", 1, "skep daemon: this command needs Linux"),
-        ("cluster verify file", 1, "needs Linux"),
-        ("backup . --key-file key --keep 1", 1, "--keep needs Linux"),
-        ("rollout ls -H unix:///nonexistent", 1, "no unix sockets"),
-    ],
-)
+@pytest.mark.parametrize("platform", _PLATFORMS)
 def test_commands_run_on_another_system_or_say_that_they_need_linux(
-    line: str, exit_code: int, text: str, other_system: str, scripted_daemon: ScriptedDaemon
+    platform: str, scripted_daemon: ScriptedDaemon
 ) -> None:
-    scripted_daemon.responses = {
-        "/cluster/rollouts": [make_rollout()],
-        "/services/web/rollout": make_rollout(),
-        "/info": {"DockerRootDir": "/"},
-        "/skep/networks/differences": [],
+    scripted_daemon.responses = {"/info": {"DockerRootDir": "/"}, "/skep/networks/differences": []}
+    expected = {
+        "doctor": (0, "no known faults"),
+        "help": (0, "Usage"),
+        "daemon": (1, "skep daemon: this command needs Linux"),
+        "cluster verify file": (1, "needs Linux"),
+        "backup . --key-file key --keep 1": (1, "--keep needs Linux"),
+        "rollout ls -H unix:///nonexistent": (
+            1,
+            "no unix sockets" if platform == "win32" else "cannot reach /nonexistent",
+        ),
     }
 
-    result = run_python(f"{other_system}sys.exit(main())", *line.split())
+    results = run_commands(platform, expected)
 
-    assert result.returncode == exit_code, result.stderr
-    assert text in (result.stderr if exit_code else result.stdout)
+    for line, (exit_code, text) in expected.items():
+        assert results[line].exit_code == exit_code, results[line]
+        assert text in (results[line].stderr if exit_code else results[line].stdout)
+
+
+def test_commands_print_and_send_the_same_on_every_system(
+    scripted_daemon: ScriptedDaemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project = write_project(tmp_path / "shop", "busybox:1")
+    scripted_daemon.responses = _RESPONSES
+
+    def run_on(platform: str) -> tuple[dict[str, Result], list[str], str]:
+        monkeypatch.setenv("HOME", f"C:{tmp_path}" if platform == "win32" else str(tmp_path))
+        scripted_daemon.requests, scripted_daemon.bodies = [], []
+        results = run_commands(platform, _COMMANDS, project)
+        # On nodes, the drive C: becomes the directory /C:.
+        for line, result in results.items():
+            results[line] = result._replace(stdout=result.stdout.replace("/C:/", "/"))
+        bodies = b"\n".join(scripted_daemon.bodies).decode().replace("/C:/", "/")
+        return results, scripted_daemon.requests, bodies
+
+    on_linux = run_on("linux")
+
+    assert {line: result for line, result in on_linux[0].items() if result.exit_code} == {}
+    assert "GREETING=Grüße, 世界" in on_linux[2]
+    assert run_on("darwin") == on_linux
+    assert run_on("win32") == on_linux
 
 
 def test_listing_imports_no_slow_module_and_no_other_command(
