@@ -84,6 +84,7 @@ flaky: test-environment ## repeat tests under CPU load and list those that faile
 		-- $(SPREAD) $(TESTS)
 
 test-clients: test-environment ## run third-party programs against a node (root, micromamba); DAEMON=dockerd compares
+	@packaging/system_packages.sh clients
 	@packaging/client_programs.sh
 	@$(WITH_DOCKER) SKEP_CLIENT_TESTS=$(or $(DAEMON),skep) \
 		$(BIN)/pytest --no-namespaces $(if $(filter-out tests,$(TESTS)),$(TESTS),tests/clients)

@@ -155,6 +155,15 @@ install_python() {
         ansible==12.3.0 docker==7.1.0 jsondiff==2.2.1
 }
 
+install_windows() { # a Python for Windows with the client's libraries, which Wine runs
+    need_micromamba python
+    micromamba create -q -y -p "$PWD/env" --platform win-64 -c conda-forge python=3.11 ||
+        fail "cannot install a Python for Windows from conda-forge."
+    "$top/../../.venv/bin/python" -m pip install -q --disable-pip-version-check --no-compile \
+        --target env/Lib/site-packages --platform win_amd64 --python-version 3.11 --only-binary=:all: \
+        -c "$top/../../constraints.txt" h11 msgspec pyyaml wsproto
+}
+
 install_node() {
     need_node
     npm install --no-package-lock --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error
@@ -178,7 +187,7 @@ fingerprint() { # the part's function, and the files that it installs from
     { declare -f "install_$1"; cat "$jobs/$1"/{go.mod,*.go,package.json,pom.xml} 2>/dev/null || true; } | sha256sum
 }
 
-[ $# -gt 0 ] || set -- conda prometheus python node java moby cadvisor
+[ $# -gt 0 ] || set -- conda prometheus python node java moby cadvisor windows
 for part; do
     declare -F "install_$part" >/dev/null || fail "there is no part $part."
     wanted=$(fingerprint "$part")

@@ -5,6 +5,7 @@
 #   system_packages.sh test      also for the tests; a missing one is only reported
 #   system_packages.sh bench     also for the benchmarks
 #   system_packages.sh chaos     also for `make test-chaos`
+#   system_packages.sh clients   also for `make test-clients`
 #   system_packages.sh dashboard only for building and linting the dashboard
 # Installs through apt as root; otherwise prints which packages to install.
 set -euo pipefail
@@ -24,6 +25,7 @@ has_library() { # on some systems ldconfig is only on root's PATH
 is_static_busybox() { [ -x /bin/busybox ] && ! ldd /bin/busybox 2>/dev/null | grep -F '=>'; }
 has_init() { has docker-init || has tini || has catatonit; }
 has_wireguard_go() { has wireguard-go || has wireguard; }
+has_wine64() { [ -x /usr/lib/wine/wine64 ]; }
 has_server() { has "$1" || [ -x "/usr/sbin/$1" ]; }
 
 if [ "$purpose" = dashboard ]; then
@@ -52,6 +54,10 @@ fi
 if [ "$purpose" = chaos ]; then
     need gcc has cc
     need libc6-dev test -e /usr/include/time.h
+fi
+if [ "$purpose" = clients ] && [ "$(uname -m)" = x86_64 ]; then
+    need wine64 has_wine64
+    need wine has wine
 fi
 if [ "$purpose" = bench ]; then
     need wrk has wrk
