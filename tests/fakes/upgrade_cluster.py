@@ -21,7 +21,7 @@ PACKAGE = Package(PackageInfo(NEW, DEBIAN_12), Path(__file__), "0" * 64, "the te
 USUAL_SPEC = {"Labels": {"team": "shop"}, "Dispatcher": {"HeartbeatPeriod": 5_000_000_000}}
 RESTART_S = 5
 
-_FACTS = (
+FACTS = (
     "=== values\nhostname x\nsystem debian12\nsystem_name Debian\narchitecture amd64\nboot_id x\n"
     "free_kib 9999999\ndocker_group \nsystemd\n=== modules\n=== packages\n=== programs\n"
     "=== fib_trie\n=== routes\n=== tcp\n=== udp\n=== clock\n0\n"
@@ -38,15 +38,16 @@ class FakeNode(FakeMachine):
         self.build, self.back_at_s, self.is_locked, self.lag = OLD, 0, False, 0
         self.containers = {f"web-{name}": "monday"}
         self.on_install = lambda: None
+        self.packages, self.has_mirror = set(), True
         command_line = "/usr/lib/skep/bin/python3\0-I\0/usr/bin/skep\0daemon\0"
         self.answers = {
-            "=== values": _FACTS,
+            "=== values": FACTS,
             "daemon.lock": f"service\n{command_line}",
             "dpkg-query --status": "Status: install ok installed\n",
             "dpkg-deb --field": f"debian12 amd64\n{format_control(PACKAGE.info)}",
             f"tee {RESERVATION_FILE}": lambda x: self.write_file(RESERVATION_FILE, x.encode()),
             'rm -f "$@"': lambda *paths: [self.files.pop(path, None) for path in paths] and "",
-            "systemd-run": self._install,
+            "systemd-run": self._run_apt,
         }
 
     @property
@@ -57,7 +58,14 @@ class FakeNode(FakeMachine):
     def is_ready(self):
         return self.is_up and not self.is_locked
 
-    def _install(self, _script, _path, reservation):
+    def _run_apt(self, script, *arguments):
+        if "--no-upgrade" not in script:
+            return self._install(*arguments)
+        if not self.has_mirror:
+            return ScriptResult("E: Unable to locate package", exit_code=100)
+        return self.packages.update(arguments)
+
+    def _install(self, _path, reservation):
         if self.files.get(RESERVATION_FILE) != reservation.encode():
             return ScriptResult(exit_code=75)
         cluster = self.cluster
@@ -134,7 +142,7 @@ class FakeCluster:
     def find_newest_version(self):
         return NEW.version
 
-    def find_newest(self, _platform):
+    def find_newest(self, _machine, _platform):
         return PACKAGE
 
     def plan(self, **request):

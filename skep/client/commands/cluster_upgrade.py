@@ -159,6 +159,8 @@ def _describe_node(plan: Plan, node: Node) -> str:
     role = "leader" if is_leader else "manager" if node.ManagerStatus else "worker"
     running = host.survey.daemon.build if host.survey.daemon else "a stopped daemon"
     step = f"from {running} to {package.info.build}" if package else "wait until it is back"
+    if package and host.survey.extras:
+        step += f"; install {', '.join(host.survey.extras)}"
     if package and host.survey.is_from_clone:
         step += "; the package's service replaces the daemon of its clone"
     return f"{get_name(node)} ({role}, {host.machine.destination}): {step}"

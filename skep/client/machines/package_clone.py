@@ -16,13 +16,13 @@ from urllib.parse import unquote, urlsplit
 
 from msgspec import Struct
 
-from skep.api.errors import Internal, Unsupported
+from skep.api.errors import Internal
 from skep.client.machines.core.package import Platform
 from skep.client.machines.package_files import Package, read_package
 from skep.process.version import DISTRIBUTION
 
 _SCRIPT: Final = "packaging/deb/build.sh"
-_TIMEOUT_S: Final = 1800.0
+BUILD_TIMEOUT_S: Final = 1800.0
 _SHOWN_LINES: Final = 10
 _ERROR_LINE: Final = re.compile(r"error\b|^E: ", re.IGNORECASE)
 
@@ -58,15 +58,15 @@ def _find_install_source() -> Path | None:
     return None
 
 
+def can_build_here() -> bool:
+    """Return whether this computer can run the clone's build."""
+    return sys.platform == "linux" and shutil.which("dpkg-deb") is not None
+
+
 def build_package(clone: Clone, platform: Platform, folder: Path) -> Package:
-    """Build the clone's package into an empty folder. Errors: Unsupported, Internal."""
+    """Build the clone's package into an empty folder. Errors: Internal."""
     import subprocess  # noqa: PLC0415 - slow to import
 
-    if sys.platform != "linux" or not shutil.which("dpkg-deb"):
-        raise Unsupported(
-            f"only Linux with dpkg-deb can build the package for {platform}: run `make deb` in a "
-            "clone on such a machine, and name the file with --package"
-        )
     try:
         result = subprocess.run(
             [clone.path / _SCRIPT, platform.system, platform.architecture],
@@ -74,7 +74,7 @@ def build_package(clone: Clone, platform: Platform, folder: Path) -> Package:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            timeout=_TIMEOUT_S,
+            timeout=BUILD_TIMEOUT_S,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -83,10 +83,16 @@ def build_package(clone: Clone, platform: Platform, folder: Path) -> Package:
     if result.returncode or not lines:
         heading = f"the build of the package for {platform} failed in {clone.path}:"
         command = shlex.join([str(clone.path / _SCRIPT), platform.system, platform.architecture])
-        advice = f"{_save_log(result.stdout)}To repeat the build: {command}"
-        raise Internal("\n".join([heading, *_select_lines(lines), advice]))
+        advice = f"To repeat the build: {command}"
+        raise Internal(describe_build_failure(heading, result.stdout, advice))
     # The last line names the file. A clone of an older release writes it into its own dist/.
     return read_package(clone.path / lines[-1], f"the clone {clone.path}")
+
+
+def describe_build_failure(heading: str, output: bytes, advice: str) -> str:
+    """Save a failed build's output, and return a message with its main lines."""
+    lines = _select_lines(output.decode(errors="replace").splitlines())
+    return "\n".join([heading, *lines, _save_log(output) + advice])
 
 
 def _select_lines(lines: list[str]) -> list[str]:

@@ -1,7 +1,7 @@
 """Find Skep's Debian package for a machine. `package_install.py` installs it.
 
 with PackageFinder(args.package, open_nodes) as finder:
-    package = finder.find(get_platform(facts), Build(version, revision))
+    package = finder.find(machine, get_platform(facts), Build(version, revision))
     install_package(machine, package, ["wireguard-tools"])
 """
 
@@ -24,11 +24,13 @@ from skep.client.machines.core.package import (
     parse_version,
     select_package,
 )
+from skep.client.machines.facts import read_facts
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_clone import build_package, find_clone
+from skep.client.machines.package_clone import build_package, can_build_here, find_clone
 from skep.client.machines.package_download import download_package
 from skep.client.machines.package_files import Package, read_package
 from skep.client.machines.package_install import fetch_package, read_installation
+from skep.client.machines.package_source import Source, build_on_machine, find_installed_source
 from skep.client.output.terminal import print_error, print_warning
 from skep.process.version import installed_version
 
@@ -44,7 +46,7 @@ def add_package_flag(parser: argparse.ArgumentParser) -> None:
         metavar="FILE",
         help="Skep's Debian package: a file, a folder, or an https address, which may end with "
         "#sha256=DIGEST; repeat it for several systems (default: that of a manager, or a build "
-        "in the clone that this command was installed from)",
+        "of this command's source, here or on the machine)",
     )
 
 
@@ -57,7 +59,7 @@ class PackageFinder:
     """Finds packages in local files. As a context manager, it deletes its downloads and builds.
 
     sources:     the values of --package. If there are any, no other source is used.
-    open_nodes:  yields the nodes that may serve their package, the most trusted first.
+    open_nodes:  yields the nodes that may serve or build a package for others, the best first.
     """
 
     def __init__(
@@ -83,31 +85,31 @@ class PackageFinder:
         clone = find_clone()
         return clone.version if clone else installed_version()
 
-    def find_newest(self, platform: Platform) -> Package:
-        """Return the package for a new cluster or an upgrade. Errors: SkepError.
+    def find_newest(self, machine: Machine, platform: Platform) -> Package:
+        """Return a machine's package for a new cluster or an upgrade. Errors: SkepError.
 
         A clone comes before the nodes, which may have an older revision of its version.
         """
         wanted = Build(self.find_newest_version())
         if not self._sources and find_clone():
-            return self._find_once(platform, lambda: self._build(platform, wanted))
-        return self.find(platform, wanted)
+            return self._packages.get(platform) or self._build(machine, platform, wanted)
+        return self.find(machine, platform, wanted)
 
-    def find(self, platform: Platform, wanted: Build) -> Package:
-        """Return a package of this version, if possible of this revision. Errors: SkepError."""
-        return self._find_once(platform, lambda: self._search(platform, wanted))
+    def find(self, machine: Machine, platform: Platform, wanted: Build) -> Package:
+        """Return a machine's package of this version, if possible of this revision.
 
-    def _find_once(self, platform: Platform, search: Callable[[], Package]) -> Package:
-        if platform not in self._packages:
-            self._packages[platform] = search()
-        return self._packages[platform]
-
-    def _search(self, platform: Platform, wanted: Build) -> Package:
+        Errors:  SkepError.
+        """
+        if platform in self._packages:
+            return self._packages[platform]
         if self._sources:
             by_info = {package.info: package for package in self._named_packages}
             package = by_info[select_package(list(by_info), platform, wanted)]
+            self._packages[platform] = package
+        elif fetched := self._fetch_from_node(platform, wanted):
+            package = self._packages[platform] = fetched
         else:
-            package = self._fetch_from_node(platform, wanted) or self._build(platform, wanted)
+            package = self._build(machine, platform, wanted)
         if not package.info.build.matches(wanted):
             print_warning(f"the cluster runs Skep {wanted}, but the package is {package}")
         return package
@@ -153,22 +155,37 @@ class PackageFinder:
                     others.append(machine)
         yield from others
 
-    def _build(self, platform: Platform, wanted: Build) -> Package:
+    def _build(self, machine: Machine, platform: Platform, wanted: Build) -> Package:
         clone = find_clone()
-        if clone is None or clone.version != wanted.version:
-            reason = (
-                f"the clone {clone.path} has {clone.version}"
-                if clone
-                else "this command was not installed from a clone"
-            )
+        source = Source(clone.version, clone.path) if clone else find_installed_source()
+        if source is None or source.version != wanted.version:
+            holder = f"the clone {clone.path}" if clone else "this command"
             raise NotFound(
                 f"there is no package of Skep {wanted.version} for {platform}: no manager has it, "
-                f"and {reason}. Run `{format_build_command(platform)}` in a clone of that version, "
-                "and name the file with --package"
+                f"and {holder} has {source.version if source else 'no source to build it from'}. "
+                f"Run `{format_build_command(platform)}` in a clone of that version, and name the "
+                "file with --package"
             )
-        print_error(f"Building the package for {platform} in {clone.path}")
-        return build_package(clone, platform, self._make_folder())
+        if clone and can_build_here():
+            print_error(f"Building the package for {platform} in {clone.path}")
+            self._packages[platform] = build_package(clone, platform, self._make_folder())
+            return self._packages[platform]
+        # Root on a machine could forge the package, so only a manager builds for other machines.
+        manager = next((x for x in self._open_nodes() if _has_platform(x, platform)), None)
+        builder = manager or machine
+        print_error(f"Building the package for {platform} on {builder.destination}")
+        package = build_on_machine(source, builder, self._make_folder())
+        if manager is not None:
+            self._packages[platform] = package
+        return package
 
     def _make_folder(self) -> Path:
         assert self._folder, "use the finder as a context manager"
         return Path(tempfile.mkdtemp(dir=self._folder))
+
+
+def _has_platform(machine: Machine, platform: Platform) -> bool:
+    try:
+        return get_platform(read_facts(machine)) == platform
+    except SkepError:
+        return False  # another machine builds instead

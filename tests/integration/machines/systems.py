@@ -50,8 +50,8 @@ def build_prepared_system(system):
 
 
 def build_mirror(system):
-    """Return a flat apt repository with Skep's dependencies and some firewalls."""
-    packages = (*_list_dependencies(), *_WIREGUARD_PACKAGES, *_FIREWALL_PACKAGES)
+    """Return a flat apt repository with Skep's dependencies, some firewalls and pip."""
+    packages = (*_list_dependencies(), *_WIREGUARD_PACKAGES, *_FIREWALL_PACKAGES, "python3-pip-whl")
     mirror = _get_cache_path(system, packages).with_suffix(".mirror")
     with _lock(mirror.name):
         if not (mirror / "Packages").exists():
@@ -68,6 +68,7 @@ def build_mirror(system):
 def download_wheels(system):
     """Return a folder with the wheels that a build of the system's package takes from PyPI."""
     pins = run(sys.executable, str(REPOSITORY / "packaging/deb/collect.py"), "skep-engine").split()
+    pins.append("setuptools")  # for a build on a server, which has no environment yet
     folder = _get_cache_path(system, pins).with_suffix(".wheels")
     with _lock(folder.name), machine_network():
         if not folder.exists():

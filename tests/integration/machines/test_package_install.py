@@ -1,5 +1,8 @@
-"""Installation of the package with a real apt, on a system that has none of its dependencies."""
+"""The build and installation of the package, on a system that has none of its dependencies."""
 
+import os
+import shlex
+import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -19,13 +22,25 @@ from skep.client.machines.package_install import (
     stage_package,
 )
 from skep.client.machines.ssh import SshMachine
+from tests.integration.cluster.releases import OFFLINE_PIP, copy_checkout, create_environment
 from tests.integration.machines.fleet import boot_fleet
-from tests.integration.node.debian import package_for
+from tests.integration.machines.systems import download_wheels
+from tests.integration.node.debian import REPOSITORY
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(1200)
 
 OWN_CONFIG = '{"labels": ["password=hunter2"]}'
+_FIND_PACKAGE = """
+import shutil
+from skep.client.machines.connections import SshConnections
+from skep.client.machines.core.destination import Destination
+from skep.client.machines.facts import read_facts
+from skep.client.machines.packages import PackageFinder, get_platform
+with SshConnections() as ssh, PackageFinder([]) as finder:
+    machine = ssh.open(Destination("node1", "admin"))
+    shutil.copy(finder.find_newest(machine, get_platform(read_facts(machine))).path, "skep.deb")
+"""
 
 
 @pytest.fixture(scope="module")
@@ -43,12 +58,45 @@ def machine(fleet):
 
 
 @pytest.fixture(scope="module")
-def package():
-    return read_package(package_for("debian12"), "the test")
+def client(tmp_path_factory):
+    """Return the Python of a client that pip has installed, and whose clone is gone."""
+    python = create_environment(tmp_path_factory.mktemp("venv"))
+    clone = copy_checkout(tmp_path_factory.mktemp("clone"))
+    shutil.copytree(REPOSITORY / "docs", clone / "docs")
+    pip = [python, "-m", "pip", "install", "-q", "--no-compile", clone]
+    subprocess.run(pip, env=os.environ | OFFLINE_PIP, check=True)
+    shutil.rmtree(clone)
+    return python
+
+
+@pytest.fixture(scope="module")
+def fresh_files(fleet, machine):
+    """Give the server a stand-in for PyPI, and return its files."""
+    shutil.copytree(download_wheels("debian12"), fleet.servers[0].root / "srv/wheels")
+    machine.write_file("/etc/pip.conf", b"[global]\nno-index = 1\nfind-links = /srv/wheels\n")
+    return list_files(machine)
+
+
+@pytest.fixture(scope="module")
+def package(fleet, client, fresh_files):
+    """Return the package that the server has built for that client."""
+    fleet.run(f"{client} -c {shlex.quote(_FIND_PACKAGE)}", timeout_s=900)
+    return read_package(fleet.home / "skep.deb", "the test")
+
+
+def list_files(machine):
+    folders = "/usr /etc /root /tmp /var/lib /var/tmp /var/cache"
+    return set(machine.run(f"find {folders} -type f -o -name '*skep*'").stdout.splitlines())
 
 
 def get_daemon_pid(machine):
     return machine.run("systemctl show --value -p MainPID skep").stdout
+
+
+@pytest.mark.usefixtures("package")
+def test_server_without_python_builds_its_package_and_keeps_nothing(machine, fresh_files):
+    assert "/usr/bin/python3.11" not in fresh_files
+    assert list_files(machine) == fresh_files
 
 
 def test_damaged_package_is_refused_and_leaves_nothing(machine, package, tmp_path):

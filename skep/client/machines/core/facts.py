@@ -87,6 +87,17 @@ class Facts(Struct, frozen=True, kw_only=True):
         return self.packages.get("skep", "").partition("~")[0]
 
 
+def has_kernel_wireguard(facts: Facts) -> bool:
+    """Return whether the kernel is known to have WireGuard."""
+    return "wireguard" in (facts.kernel_modules or ())
+
+
+def list_missing_wireguard_packages(facts: Facts) -> list[str]:
+    """Return the distribution's packages that a machine lacks for WireGuard."""
+    names = ["wireguard-tools", *(() if has_kernel_wireguard(facts) else ("wireguard-go",))]
+    return [name for name in names if name not in facts.packages]
+
+
 def split_sections(output: str) -> dict[str, list[str]]:
     """Return the lines below each heading `=== NAME` of a script's output."""
     sections: dict[str, list[str]] = {}

@@ -115,7 +115,10 @@ def _find_packages(setup: _Setup, finder: PackageFinder) -> dict[str, Package]:
     for machine in _list_manager_machines(setup)[:1] if hosts else ():
         info = read_installation(machine).info
         wanted = info.build if info and info.build.version == wanted.version else wanted
-    return {host.name: finder.find(get_platform(host.facts), wanted) for host in hosts}
+    return {
+        host.name: finder.find(setup.machines[host.name], get_platform(host.facts), wanted)
+        for host in hosts
+    }
 
 
 def _test_ports(setup: _Setup, role: NodeRole | None) -> Planner:

@@ -60,7 +60,7 @@ def init_cluster(
         labels = _list_changed_labels(cluster, labels)
         cluster = replace(cluster, labels={**cluster.labels, **labels})
     else:
-        cluster, package = _check_machine(args, host, finder, labels)
+        cluster, package = _check_machine(args, machine, host, finder, labels)
     ip = choose_first_address(host, has_wireguard=cluster.has_wireguard)
     other_steps = {
         host.name: [
@@ -105,14 +105,18 @@ def init_cluster(
 
 
 def _check_machine(
-    args: argparse.Namespace, host: Host, finder: PackageFinder, labels: Mapping[str, str]
+    args: argparse.Namespace,
+    machine: Machine,
+    host: Host,
+    finder: PackageFinder,
+    labels: Mapping[str, str],
 ) -> tuple[Cluster, Package | None]:
     cluster = Cluster(version=host.facts.skep_version, labels=labels)
     # Finding the package may mean a build, so all that does not depend on it is checked first.
     raise_problems(find_problems(cluster, [host]))
     package = None
     if args.package or steps.needs_package(host):
-        package = finder.find_newest(get_platform(host.facts))
+        package = finder.find_newest(machine, get_platform(host.facts))
     cluster = replace(
         cluster, version=package.info.build.version if package else installed_version()
     )

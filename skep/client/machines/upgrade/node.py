@@ -7,15 +7,18 @@ from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.errors import Conflict, SkepError
 from skep.api.types.swarm import SwarmInfo
 from skep.api.types.tasks import Task, TaskState
 from skep.api.versions import SKEP_COMPONENT
 from skep.client.connection.api_client import ErrorResponse, api_path
-from skep.client.machines.apt import run_detached
+from skep.client.machines.apt import install_from_distribution, run_detached
 from skep.client.machines.core.destination import NO_DOCKER_HINT
+from skep.client.machines.core.facts import list_missing_wireguard_packages
 from skep.client.machines.core.package import Build
+from skep.client.machines.core.record import Record
 from skep.client.machines.facts import read_facts
 from skep.client.machines.machine import Machine, ScriptResult
 from skep.client.machines.package_files import Package
@@ -26,6 +29,7 @@ from skep.client.machines.package_install import (
     stage_package,
 )
 from skep.client.machines.packages import get_platform
+from skep.client.machines.record import update_record
 from skep.client.machines.upgrade.core.cluster import ALIASES_FILE
 from skep.client.machines.upgrade.core.order import Container, Daemon
 from skep.client.machines.upgrade.core.survey import Survey
@@ -103,6 +107,7 @@ def survey_node(machine: Machine, node_id: str) -> Survey:
         is_service="service" in marks,
         has_package=installation.has_files and "pending" not in marks,
         is_held=installation.is_held,
+        extras=list_missing_wireguard_packages(facts),
     )
 
 
@@ -133,6 +138,17 @@ def run_check(machine: Machine, package: Package) -> ScriptResult:
 def download_dependencies(machine: Machine, package: Package) -> None:
     """Let apt fetch the packages that the new version needs. Errors: ScriptFailed."""
     run_detached(machine, _DOWNLOAD, stage_package(machine, package))
+
+
+def install_extras(machine: Machine, names: Sequence[str]) -> None:
+    """Install packages of the distribution, which `skep node rm` removes together with Skep's."""
+
+    def add_names(old: Record) -> Record:
+        packages = tuple(sorted({*old.packages, *names}))
+        return replace(old, packages=packages) if "skep" in old.packages else old
+
+    update_record(machine, add_names)
+    install_from_distribution(machine, names)
 
 
 def start_daemon(machine: Machine) -> None:

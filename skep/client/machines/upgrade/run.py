@@ -104,6 +104,7 @@ class Upgrade:
         try:
             self._retry(name, partial(self._claim, host))
             if package is not None:
+                _install_extras(host)
                 self._retry(name, partial(self._save_state, host))
                 print_step(name, f"installing Skep {target}")
                 output = self._install(host)
@@ -210,6 +211,19 @@ class Upgrade:
         """Wait until no reason is left, and show the reasons of a long wait. Errors: TimedOut."""
         timeout_s = timeout_s or self._timeout_s
         wait_until(name, lambda: "; ".join(list_reasons()), timeout_s, self._now_s, self._sleep)
+
+
+def _install_extras(host: Host) -> None:
+    """Install WireGuard's programs. Skep runs without them, so a failure only gets a warning."""
+    if names := host.survey.extras:
+        print_step(get_name(host.node), f"installing {', '.join(names)}")
+        try:
+            steps.install_extras(host.machine, names)
+        except SkepError as error:
+            print_warning(
+                f"{error.message}\nBefore `skep wireguard enable`, run "
+                f"`apt-get install {' '.join(names)}` on {get_name(host.node)}."
+            )
 
 
 def _list_notices(output: str) -> list[str]:

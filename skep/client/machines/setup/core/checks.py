@@ -7,7 +7,7 @@ from typing import Final
 
 from skep.api.types.nodes import NodeRole
 from skep.client.machines.core.destination import format_removal_command
-from skep.client.machines.core.facts import Facts
+from skep.client.machines.core.facts import Facts, has_kernel_wireguard
 from skep.client.machines.core.package import SYSTEMS
 from skep.client.machines.setup.core.hosts import GATEWAY_PORTS, PEER_PORT, Cluster, Host
 
@@ -63,11 +63,6 @@ def _check_system(cluster: Cluster, facts: Facts) -> Iterator[str]:
         yield "it has neither the kernel module wireguard nor /dev/net/tun: provide one of them"
     if not facts.skep_version and facts.free_bytes < _MIN_FREE_BYTES:
         yield f"/var/lib has {facts.free_bytes >> 20} MiB free, and Skep needs 1 GiB: make room"
-
-
-def has_kernel_wireguard(facts: Facts) -> bool:
-    """Return whether the kernel is known to have WireGuard."""
-    return "wireguard" in (facts.kernel_modules or ())
 
 
 def _check_installation(cluster: Cluster, host: Host) -> Iterator[str]:

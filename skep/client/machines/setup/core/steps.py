@@ -7,11 +7,10 @@ from typing import Final
 
 from skep.api.labels.table.cluster import SSH_DESTINATION
 from skep.api.types.nodes import NodeRole
-from skep.client.machines.core.facts import Facts
+from skep.client.machines.core.facts import Facts, list_missing_wireguard_packages
 from skep.client.machines.core.firewall import format_rule
 from skep.client.machines.core.record import FirewallRule
 from skep.client.machines.setup.core.addresses import explain_address
-from skep.client.machines.setup.core.checks import has_kernel_wireguard
 from skep.client.machines.setup.core.hosts import Cluster, Host
 from skep.client.machines.setup.core.plan import Placement
 
@@ -24,9 +23,8 @@ def needs_package(host: Host) -> bool:
 
 
 def list_extra_packages(cluster: Cluster, facts: Facts) -> list[str]:
-    """Return the distribution's packages that a machine lacks for WireGuard."""
-    names = ["wireguard-tools", *(() if has_kernel_wireguard(facts) else ("wireguard-go",))]
-    return [name for name in names if cluster.has_wireguard and name not in facts.packages]
+    """Return the distribution's packages that a machine lacks for its cluster's WireGuard."""
+    return list_missing_wireguard_packages(facts) if cluster.has_wireguard else []
 
 
 def needs_docker_group(host: Host) -> bool:

@@ -46,6 +46,7 @@ class Survey(Struct, frozen=True, kw_only=True):
     command_line:  that of the daemon.
     is_service:    the daemon is the main process of skep.service.
     has_package:   dpkg has Skep's package, and its service has taken over.
+    extras:        the packages that a new node would get besides Skep's, and that it lacks.
     """
 
     platform: Platform
@@ -55,6 +56,7 @@ class Survey(Struct, frozen=True, kw_only=True):
     is_service: bool = True
     has_package: bool = True
     is_held: bool = False
+    extras: Sequence[str] = ()
 
     @property
     def is_from_clone(self) -> bool:

@@ -6,9 +6,10 @@ import pytest
 
 from skep.api.errors import Unavailable
 from skep.client.machines.machine import ScriptResult
+from skep.client.machines.record import RECORD_FILE, read_record
 from skep.client.machines.upgrade.core.claim import CLAIM_LABEL, LONG_HEARTBEAT_NS, ClaimLost
 from skep.client.machines.upgrade.run import Halted
-from tests.fakes.upgrade_cluster import NEW, OLD, USUAL_SPEC, FakeCluster
+from tests.fakes.upgrade_cluster import FACTS, NEW, OLD, USUAL_SPEC, FakeCluster
 
 ORDER = ["worker1", "worker2", "manager2", "manager3", "manager1"]
 
@@ -211,3 +212,26 @@ def test_second_upgrade_takes_over_at_the_same_node_and_stops_the_first(cluster)
 
     assert cluster.installs == one_at_a_time(*ORDER)
     assert ({node.build for node in cluster.nodes.values()}, cluster.spec) == ({NEW}, USUAL_SPEC)
+
+
+def test_nodes_get_the_programs_of_wireguard_and_only_an_existing_record_lists_them(cluster):
+    worker1, worker2 = cluster.nodes["worker1"], cluster.nodes["worker2"]
+    worker1.files[RECORD_FILE] = b'{"version": 1, "packages": ["skep"]}'
+    worker1.answers["=== values"] = FACTS.replace(
+        "=== modules\n", "module_index\n=== modules\nwireguard\n"
+    )
+
+    cluster.upgrade()
+
+    assert worker1.packages == {"wireguard-tools"}
+    assert worker2.packages == {"wireguard-tools", "wireguard-go"}
+    assert (read_record(worker1).packages, worker2.files) == (("skep", "wireguard-tools"), {})
+
+
+def test_node_without_a_mirror_is_upgraded_with_a_warning_about_wireguard(cluster, capsys):
+    cluster.nodes["worker1"].has_mirror = False
+
+    cluster.upgrade()
+
+    assert cluster.installs == one_at_a_time(*ORDER)
+    assert "`apt-get install wireguard-tools wireguard-go` on worker1" in capsys.readouterr().err
