@@ -88,6 +88,13 @@ test-clients: test-environment ## run third-party programs against a node (root,
 	@packaging/client_programs.sh
 	@$(WITH_DOCKER) SKEP_CLIENT_TESTS=$(or $(DAEMON),skep) \
 		$(BIN)/pytest --no-namespaces $(if $(filter-out tests,$(TESTS)),$(TESTS),tests/clients)
+	@$(if $(DAEMON)$(filter-out tests,$(TESTS)),,$(MAKE) --no-print-directory test-debian13)
+
+test-debian13: test-environment ## test the gateway and backups with the HAProxy and restic of Debian 13; part of test-clients
+	@packaging/client_programs.sh debian13
+	@$(WITH_DOCKER) PATH="$(CURDIR)/build/clients/debian13/env/bin:$$PATH" $(BIN)/pytest $(SPREAD) --strict-skips -k "not newest" \
+		tests/integration/node/gateway tests/integration/node/restic tests/integration/cluster/test_gateway.py \
+		tests/integration/cluster/test_cluster_backups.py
 
 test-vm: environment ## run kernel-dependent tests in a virtual machine with Debian's kernel (root); TESTS=...
 	@packaging/system_packages.sh test

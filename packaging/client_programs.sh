@@ -131,6 +131,19 @@ install_mariadb() { # for `make test-soak`
     ln -s tree/usr env
 }
 
+install_debian13() { # HAProxy and restic of Debian 13; HAProxy is linked to that release's own libraries
+    local take=$top/../../packaging/take_packages.sh libraries loader
+    { "$take" trixie "$PWD/tree" restic haproxy libc6 libcrypt1 libgcc-s1 libjemalloc2 liblua5.4-0 libopentracing1 \
+        libopentracing-c-wrapper0t64 libpcre2-8-0 libssl3t64 libstdc++6 libzstd1 zlib1g &&
+        "$take" bookworm "$PWD/patchelf" patchelf; } ||
+        fail "cannot download Debian's packages of HAProxy and restic; this needs apt-get and dpkg."
+    libraries=$(realpath tree/usr/lib/*-linux-gnu*)
+    loader=$(patchelf/usr/bin/patchelf --print-interpreter tree/usr/sbin/haproxy)
+    install -D -t env/bin tree/usr/sbin/haproxy tree/usr/bin/restic
+    patchelf/usr/bin/patchelf --set-interpreter "$libraries/${loader##*/}" --force-rpath --set-rpath "$libraries" env/bin/haproxy
+    env/bin/haproxy -v >/dev/null && env/bin/restic version >/dev/null || fail "Debian 13's HAProxy or restic does not run here."
+}
+
 install_nomad() { # for `make bench-peers`; its licence is not open source, so it is only run there
     conda_install "$PWD/env" nomad=1.11.3
 }

@@ -1,6 +1,7 @@
 """An HAProxy Lua action that delays a request while its service starts from zero replicas.
 
 HAProxy reruns the action after each poll interval, and when the client sends data or disconnects.
+HAProxy 3.0 does not read an HTTP/1 client's connection meanwhile, so it misses that disconnect.
 `txn.plan` is the string that encodes the request's route; see `entries.py`. The action stores the
 route's serial number in `txn.waited`, which `rules.py` uses to detect a removed route.
 """

@@ -10,7 +10,8 @@ from engine.gateway.core.haproxy import rules
 from engine.gateway.core.haproxy.config import LOG
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from skep.api.types.gateway import HostRule, RequestField, ServiceRequests, Split
-from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request
+from tests.integration.node.gateway.departures import NOTICED_PROTOCOLS, wait_for_response
+from tests.integration.node.gateway.harness import GatewayHarness, raw_request
 from tests.support.waiting import until
 
 AT_ZERO = {"is_counted": True, "waits_for_task": True, "hosts": (HostRule(name="shop.test"),)}
@@ -92,14 +93,16 @@ async def test_waiting_request_never_reaches_the_next_service_in_its_slot(
     assert await request == "503"
 
 
-async def test_client_that_leaves_stops_waiting_and_is_not_logged(harness: GatewayHarness) -> None:
+@pytest.mark.parametrize("protocol", NOTICED_PROTOCOLS)
+async def test_client_that_leaves_stops_waiting_and_is_not_logged(
+    harness: GatewayHarness, protocol: str
+) -> None:
     await harness.serve(**AT_ZERO)
     log = (harness.directory / LOG).read_text()
-    _, writer = await asyncio.open_connection(GATEWAY, 80)
-    writer.write(b"GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n")
+    request = asyncio.ensure_future(wait_for_response(protocol, 80, "/", {}))
     await wait_for_totals(harness, 1, 1)
 
-    writer.close()
+    request.cancel()
 
     await wait_for_totals(harness, 1, 0)
     assert (harness.directory / LOG).read_text() == log

@@ -22,6 +22,7 @@ from skep.api.types.http_options import (
     PasswordFile,
     RateLimit,
 )
+from tests.integration.node.gateway.departures import NOTICED_PROTOCOLS, wait_for_response
 from tests.integration.node.gateway.harness import GATEWAY, raw_request, steady_load
 from tests.integration.node.gateway.http2 import Http2Client
 from tests.integration.node.gateway.test_access_log import wait_for_entries
@@ -129,12 +130,16 @@ async def test_new_daemon_restores_only_the_hashes_that_its_journal_names(harnes
     assert await harness.get(**login()) == "503"
 
 
-async def test_slow_hash_delays_nobody_else_and_fails_closed_if_its_client_leaves(harness):
+@pytest.mark.parametrize("protocol", NOTICED_PROTOCOLS)
+async def test_slow_hash_delays_nobody_else_and_fails_closed_if_its_client_leaves(
+    harness, protocol
+):
     hashes = (("slow", SLOW_HASH), *PASSWORDS.hashes)
     await harness.serve("a", options=HttpOptions(passwords=PasswordFile(hashes=hashes)))
     assert await harness.get(**login()) == "a"
     instance = (await harness.proxy.report()).instance
-    slow = asyncio.ensure_future(harness.get("/left", **login("slow")))
+    port = harness.proxy.get_route_port("web")
+    slow = asyncio.ensure_future(wait_for_response(protocol, port, "/left", login("slow")))
 
     assert await harness.count_responses(5, **login()) == {"a": 5}
     assert not slow.done()
