@@ -305,9 +305,10 @@ class EngineExecutor:
         error = OUT_OF_MEMORY if was_oom_killed else ""
         return ExitStatus(response.StatusCode, error, was_interrupted)
 
-    async def wait_drained(self, container_id: str) -> None:
+    async def wait_drained(self, container_id: str, grace_s: float) -> None:
         """Wait briefly until pending connections are accepted and short requests have finished."""
         pid = self._get_record(container_id).state.pid
+        await asyncio.sleep(grace_s)
         for poll in range(_MAX_DRAIN_POLLS):
             # Sleep first: connections may still arrive that were opened just before the last
             # node removed the task from load balancing.

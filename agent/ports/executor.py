@@ -142,11 +142,11 @@ class Executor(Protocol):
         """Wait until the container exits, and return its status."""
         ...
 
-    async def wait_drained(self, container_id: str) -> None:
+    async def wait_drained(self, container_id: str, grace_s: float) -> None:
         """Wait briefly until pending connections are accepted and short requests are done.
 
-        Call it after the container was removed from load balancing, and before stopping it. Does
-        nothing if the container has exited.
+        Call it after the container was removed from load balancing, and before stopping it.
+        New connections may arrive for another `grace_s`.
         """
         ...
 

@@ -31,9 +31,10 @@ from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.limited_socket import parse_socket
 from skep.api.labels.secret_variables import find_sources
 from skep.api.labels.table.privileges import SOCKET_ROLE
-from skep.api.labels.table.services import MAY_EXIT, VOLUME_CLAIM
+from skep.api.labels.table.services import MAY_EXIT, STOP_DELAY, VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
+from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from skep.process.tasks import race
 from skep.process.times import parse_duration_ns
@@ -41,6 +42,9 @@ from skep.process.times import parse_duration_ns
 log = structlog.get_logger(__name__)
 
 _DEFAULT_PORT_TIMEOUT = "30s"
+# Clients of a host port find it in the list of tasks, and cannot confirm that they saw it leave.
+# This covers the time from their last look-up to their connection.
+_HOST_PORT_GRACE_S = 0.1
 
 
 class TaskFailed(SkepError):
@@ -262,9 +266,14 @@ class TaskController:
     async def _drain(self, container_id: str) -> None:
         """Remove a running container from load balancing, and let its connections finish."""
         has_overlay_address = any(attachment.Addresses for attachment in self._task.Networks)
-        if has_overlay_address and self._env.executor.inspect(container_id).pid:
+        has_host_port = any(port.PublishMode == PublishMode.HOST for port in self._task.Ports)
+        has_clients = (
+            has_overlay_address or has_host_port or STOP_DELAY.is_set(self._task.ServiceLabels)
+        )
+        if has_clients and self._env.executor.inspect(container_id).pid:
             await self._env.wait_for_drain(self._task)
-            await self._env.executor.wait_drained(container_id)
+            grace_s = _HOST_PORT_GRACE_S if has_host_port else 0.0
+            await self._env.executor.wait_drained(container_id, grace_s)
 
     async def remove(self) -> None:
         """Stop the task, and remove its container and files, if they exist."""

@@ -24,6 +24,7 @@ class FakeContainer:
     signals: list[str] = field(default_factory=list)
     passes_check: asyncio.Event = field(default_factory=asyncio.Event)
     drained_before_stop: bool = False
+    drain_grace_s: float | None = None
     is_probed: bool = False
     health: asyncio.Future[bool] = field(
         default_factory=lambda: asyncio.get_running_loop().create_future()
@@ -161,10 +162,11 @@ class FakeExecutor:
         """Wait until the test, or a stop, makes the container exit."""
         return await asyncio.shield(self._get(container_id).exit)
 
-    async def wait_drained(self, container_id: str) -> None:
+    async def wait_drained(self, container_id: str, grace_s: float) -> None:
         """Record whether the drain came before the stop."""
         container = self._get(container_id)
         container.drained_before_stop = container.stops == 0
+        container.drain_grace_s = grace_s
 
     async def stop(self, container_id: str) -> None:
         """Make the container exit as by SIGTERM."""

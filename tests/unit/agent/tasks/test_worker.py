@@ -18,7 +18,7 @@ from agent.tasks.worker import TaskWorker, WorkerEnv
 from skep.api.errors import Internal, NoSuchImage, SkepError
 from skep.api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
-from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig, PublishMode
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.overlay import OverlayUpdate
 from skep.api.types.secrets import FileTarget, SecretReference
@@ -312,6 +312,29 @@ async def test_a_task_on_a_network_is_drained_before_it_is_stopped(harness: Work
 
     await harness.reported(TaskState.SHUTDOWN)
     assert harness.container.drained_before_stop
+
+
+@pytest.mark.parametrize(
+    ("task", "grace_s"),
+    [
+        (replace(TASK, Ports=[PortConfig(TargetPort=80, PublishMode=PublishMode.HOST)]), 0.1),
+        (replace(TASK, ServiceLabels={"skep.stop-delay": "5s"}), 0),
+        (TASK, None),
+    ],
+    ids=["host port", "stop delay", "no clients"],
+)
+async def test_task_without_a_network_is_drained_if_clients_reach_it_directly(
+    harness: WorkerHarness, task: AssignedTask, grace_s: float | None
+) -> None:
+    """A client that has just looked the task up would be refused or reset."""
+    harness.assign(task)
+    await harness.reported(TaskState.RUNNING)
+
+    harness.assign(replace(task, DesiredState=TaskState.SHUTDOWN))
+
+    await harness.reported(TaskState.SHUTDOWN)
+    assert harness.container.drained_before_stop == (grace_s is not None)
+    assert harness.container.drain_grace_s == grace_s
 
 
 async def test_desired_shutdown_cancels_pull(harness: WorkerHarness) -> None:
