@@ -37,6 +37,7 @@ from skep.api.http.bodies import (
 )
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.http.principals import build_principal_headers, get_principal
+from skep.api.http.query import get_arguments
 from skep.api.http.splice import splice
 from skep.api.references import parse_normalized
 from skep.api.types.nodes import ROLE_CHANGE_HEADER
@@ -202,7 +203,7 @@ async def _build_request(
     )
     if (
         not needs_pinning(request.method, request.scope["path"], get_api_version(request))
-        or request.query_params.get("rollback") == "previous"
+        or get_arguments(request.scope).text("rollback") == "previous"
     ):
         return ManagerRequest(method, target, headers, await _read_or_stream_body(request)), []
     if env.has_policy() and not get_principal(request.scope).is_local_root:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
-from urllib.parse import parse_qsl, urlencode
+from urllib.parse import urlencode
 
 import structlog
 from msgspec import Struct
@@ -21,6 +21,7 @@ from skep.api.access.operation import Server
 from skep.api.access.table import OPERATIONS
 from skep.api.errors import SkepError
 from skep.api.http.principals import get_principal
+from skep.api.http.query import get_arguments
 
 log = structlog.get_logger(__name__)
 
@@ -60,8 +61,8 @@ class NodeMetricsApp(Struct, frozen=True):
             if path == "/metrics":
                 return _OK, _PROMETHEUS_MEDIA_TYPE, await self._render_metrics()
             if path == "/traefik":  # after an error response, Traefik keeps its last configuration
-                query = dict(parse_qsl(scope["query_string"].decode("latin-1")))
-                path = f"/cluster/traefik?{urlencode({'network': query.get('network', '')})}"
+                network = get_arguments(scope).text("network")
+                path = f"/cluster/traefik?{urlencode({'network': network})}"
             return await self._fetch_json(path.encode())
 
     async def _fetch_json(self, target: bytes) -> tuple[int, bytes, bytes]:

@@ -18,6 +18,7 @@ from skep.api.access.operation import Operation, Transfer
 from skep.api.access.table import find_operation
 from skep.api.errors import AmbiguousPrefix, NoSuchContainer
 from skep.api.http.principals import TUNNELLED_KEY
+from skep.api.http.query import get_arguments
 from skep.api.types.stack_builds import BUILD_PATH
 
 _PREFIXES = ("/containers/", "/exec/", BUILD_PATH)
@@ -56,7 +57,7 @@ class TaskProxy:
         if match is None or not match[0].is_tunnelled:
             return None
         if scope["path"] == BUILD_PATH:
-            node_id = Request(scope).query_params.get("node", "")
+            node_id = get_arguments(scope).text("node")
             return None if node_id in ("", self._get_node_id()) else match[0]
         if self._is_local(scope["path"], match[1]):
             return None

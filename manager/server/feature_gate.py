@@ -16,6 +16,7 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.http.bodies import build_json_decoder, read_body, replay_body
+from skep.api.http.query import get_arguments
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.contents import ContentVersion
 from skep.api.types.secrets import SecretSpec
@@ -80,7 +81,8 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         )
     if _ROTATE_PATH.fullmatch(path) and body:
         return WriteRequest(path, lacks_data=_VERSION_DECODER(body).Data is None)
-    if "/revisions/" in path and (restore_secrets := request.query_params.get("restoreSecrets")):
+    query = get_arguments(request.scope)
+    if "/revisions/" in path and (restore_secrets := query.text("restoreSecrets")):
         return WriteRequest(path, keeps_secrets=restore_secrets.lower() not in ("1", "t", "true"))
     if _STACK_PATH.fullmatch(path) and body:
         fields = _FIELDS_DECODER(body) or {}
@@ -92,7 +94,7 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         )
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.
-    is_rollback = request.query_params.getlist("rollback") == ["previous"]
+    is_rollback = query.text("rollback") == "previous"
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
         return WriteRequest(path, method=request.method)
     collection, ref = match.groups()

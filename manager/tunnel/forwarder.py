@@ -30,6 +30,7 @@ from skep.api.errors import Conflict, NoSuchContainer, NotFound, SkepError, Unav
 from skep.api.http.access_middleware import AccessMiddleware
 from skep.api.http.bodies import EncodedJsonResponse, cancel_on_disconnect
 from skep.api.http.principals import delegate_audit, get_access_request
+from skep.api.http.query import get_arguments
 from skep.api.http.rendering import redact
 from skep.api.types.nodes import NodeState
 from skep.api.types.stack_builds import BUILD_PATH
@@ -99,7 +100,7 @@ class TunnelForwarder:
             await response(scope, receive, send)
 
     async def _forward_build(self, request: Request, send: Send) -> None:
-        node_id = request.query_params.get("node", "")
+        node_id = get_arguments(request.scope).text("node")
         if self._get_view().nodes.get(node_id) is None:
             raise NotFound(f"there is no node with the id {node_id[:64]!r} to build on")
         head = await build_request_head(request, BUILD_PATH)

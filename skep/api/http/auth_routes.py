@@ -41,12 +41,10 @@ async def get_whoami(request: Request) -> JsonResponse:
 async def get_can_i(request: Request) -> JsonResponse:
     """Check whether the sender has a right."""
     enforcer: PolicyEnforcer = request.app.state.enforcer
-    query, params = await parse_query(request), request.query_params
+    query = await parse_query(request)
     question = parse_access_query(
-        query.text("verb"), query.text("kind"), query.text("stack"), params.getlist("entitlement")
+        query.text("verb"), query.text("kind"), query.text("stack"), query.texts("entitlement")
     )
     source, index, caller_rights = enforcer.source, enforcer.roles.index, get_rights(request.scope)
-    rights = resolve_rights(
-        source, index, caller_rights, query.text("user"), params.getlist("group")
-    )
+    rights = resolve_rights(source, index, caller_rights, query.text("user"), query.texts("group"))
     return JsonResponse(decide(rights, question))

@@ -8,6 +8,7 @@ from typing import Annotated
 from urllib.parse import parse_qsl
 
 from starlette.requests import Request
+from starlette.types import Scope
 
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters, parse_filters
@@ -118,10 +119,15 @@ def parse_pairs(query: bytes) -> list[tuple[str, str]]:
     return [field.partition("=")[::2] for field in text.split("&") if field]
 
 
+def get_arguments(scope: Scope) -> Arguments:
+    """Return a request's query arguments. Starlette's `query_params` would take a last value."""
+    query = scope["query_string"]
+    return Arguments(parse_pairs(query)) if query else _NO_ARGUMENTS
+
+
 async def parse_query(request: Request) -> Arguments:
     """Return the parameters in a request's query string."""
-    query = request.scope["query_string"]
-    return Arguments(parse_pairs(query)) if query else _NO_ARGUMENTS
+    return get_arguments(request.scope)
 
 
 async def _parse_query_and_form(request: Request) -> Arguments:

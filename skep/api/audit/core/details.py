@@ -53,6 +53,8 @@ _NAME_PARAMETERS: Final = {
     "ImageBuild": ("t",),
     "StackBuild": ("t",),
 }
+# Of any other repeated parameter, the server takes the first value.
+_LIST_PARAMETERS: Final = frozenset({"names", "t"})
 _PARAMETERS: Final[Mapping[str, tuple[str, ...]]] = {
     "ContainerArchive": ("path",),
     "PutContainerArchive": ("path",),
@@ -145,8 +147,13 @@ def describe_exec(request: ExecCreateRequest) -> Details:
 def _pick_parameters(exchange: Exchange, names: tuple[str, ...]) -> dict[str, str]:
     if not names:
         return {}
-    values = parse_qs(exchange.query.decode(errors="replace"))
-    return {name: ",".join(values[name]) for name in names if name in values}
+    values = parse_qs(exchange.query.decode(errors="replace"), keep_blank_values=True)
+    picked = {
+        name: ",".join(filter(None, values[name])) if name in _LIST_PARAMETERS else values[name][0]
+        for name in names
+        if name in values
+    }
+    return {name: value for name, value in picked.items() if value}
 
 
 def _summarize_response(response: bytes) -> Details:

@@ -52,7 +52,13 @@ def send(shop: Shop, request: StackDeployRequest, action: str = "deploy") -> byt
         return {"type": "http.request", "body": msgspec.json.encode(request)}
 
     async def post() -> None:
-        scope = {"type": "http", "method": "POST", "path": f"/stacks/shop/{action}", "headers": []}
+        scope = {
+            "type": "http",
+            "query_string": b"",
+            "method": "POST",
+            "path": f"/stacks/shop/{action}",
+            "headers": [],
+        }
         gate = FeatureGate(forward, shop.leader.store, SimpleNamespace(read_barrier=read_barrier))
         await gate(scope, receive, None)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from skep.api.access.request import Exchange
 from skep.api.access.table import find_operation
-from skep.api.audit.core.details import extract_details
+from skep.api.audit.core.details import extract_details, find_requested_name
 from skep.api.types.runs import OneOffRequest
 
 
@@ -15,3 +15,13 @@ def test_one_off_task_is_recorded_with_its_command_but_not_its_variables() -> No
     details = extract_details(operation, Exchange(body=body))
 
     assert details == {"command": ["psql", "-l"], "as": "root"}
+
+
+def test_repeated_argument_is_recorded_with_the_value_that_the_server_takes() -> None:
+    update, _ = find_operation("POST", "/services/db/update")
+    create, _ = find_operation("POST", "/containers/create")
+    build, _ = find_operation("POST", "/build")
+
+    assert extract_details(update, Exchange(query=b"rollback=&rollback=previous")) == {}
+    assert find_requested_name(create, Exchange(query=b"name=a&name=b")) == "a"
+    assert find_requested_name(build, Exchange(query=b"t=a&t=&t=b")) == "a,b"
