@@ -5,14 +5,18 @@ The container that declares a link is its parent, and the linked container is it
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
+from engine.core.containers.create_checks import joined_container
 from engine.core.containers.links import (
     build_link_environment,
     parse_links,
     split_link_name,
+    with_renamed_target,
     without_link,
 )
 from engine.networks.dns_names import DEFAULT_BRIDGE
@@ -28,21 +32,48 @@ class LinkTargetNotRunning(Conflict):
         super().__init__(f"Cannot link to a non running container: /{target} AS /{parent}/{alias}")
 
 
-def check_links(env: ContainersEnv, host_config: HostConfig) -> None:
-    """Reject links to containers that do not exist. Errors: InvalidArgument."""
+class LinkTargetNotOnBridge(Conflict):
+    """The linked container runs, but has no address on the default bridge."""
+
+    def __init__(self, target: str) -> None:
+        super().__init__(f"Cannot link to /{target}, as it does not belong to the default network")
+
+
+def resolve_link_targets(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
+    """Point each link whose target shares another container's network at that container.
+
+    As in Docker, the link then has that container's names, ports and variables.
+    Errors:  InvalidArgument if a target does not exist.
+    """
     for target, _ in parse_links(host_config):
         try:
-            env.store.unfiltered.resolve(target)
+            linked = env.store.unfiltered.resolve(target)
         except NoSuchContainer as error:
             raise InvalidArgument(
                 f"could not get container for {target}: {error.message}"
             ) from error
+        if (owner := _find_network_owner(env, linked)).id != linked.id:
+            links = with_renamed_target(host_config, target, owner.name)
+            host_config = replace(host_config, Links=links)
+    return host_config
+
+
+def _find_network_owner(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
+    """Follow the network modes `container:NAME` as far as the containers exist."""
+    seen_ids = set()  # names that are resolved at each start can form a cycle
+    with suppress(NoSuchContainer):
+        while record.id not in seen_ids and (
+            ref := joined_container(record.host_config.NetworkMode)
+        ):
+            seen_ids.add(record.id)
+            record = env.store.unfiltered.resolve(ref)
+    return record
 
 
 def linked_hosts(env: ContainersEnv, record: ContainerRecord) -> list[str]:
     """Return the links' entries for /etc/hosts, as "name:address".
 
-    Errors:  NoSuchContainer, LinkTargetNotRunning.
+    Errors:  NoSuchContainer, LinkTargetNotRunning, LinkTargetNotOnBridge.
     """
     entries = []
     for alias, linked, address in _resolve_links(env, record):
@@ -56,7 +87,7 @@ def with_link_environment(env: ContainersEnv, record: ContainerRecord) -> Contai
 
     The container's own variables take precedence.
 
-    Errors:  NoSuchContainer, LinkTargetNotRunning.
+    Errors:  NoSuchContainer, LinkTargetNotRunning, LinkTargetNotOnBridge.
     """
     variables = [
         variable
@@ -76,6 +107,8 @@ def _resolve_links(
     for target, alias in parse_links(record.host_config):
         linked = env.store.unfiltered.resolve(target)
         endpoint = linked.endpoints.get(DEFAULT_BRIDGE)
+        if linked.state.has_process and endpoint is None:
+            raise LinkTargetNotOnBridge(target)
         if not linked.state.has_process or endpoint is None or not endpoint.IPAddress:
             raise LinkTargetNotRunning(target, record.name, alias)
         links.append((alias, linked, endpoint.IPAddress))

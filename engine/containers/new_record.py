@@ -17,7 +17,7 @@ from engine.containers.endpoints import (
 )
 from engine.containers.env import ContainersEnv
 from engine.containers.host_checks import check_host_config
-from engine.containers.links import check_links
+from engine.containers.links import resolve_link_targets
 from engine.containers.log_delivery import check_log_driver
 from engine.containers.log_source import render_tag
 from engine.containers.record import ContainerRecord
@@ -63,6 +63,8 @@ async def build_record(
     if host_config.NetworkMode == "bridge" and requests_only_none(request.NetworkingConfig):
         host_config = replace(host_config, NetworkMode="none")
     create_checks.check(requested_config, host_config)
+    level = env.settings.compatibility_level
+    network_warnings = create_checks.check_unusable_network_options(request, host_config, level)
     await check_log_driver(env, host_config.LogConfig.Type)
     config = merge(requested_config, image.config)
     config = replace(config, WorkingDir=config.WorkingDir and check_cwd(config.WorkingDir))
@@ -72,9 +74,9 @@ async def build_record(
         env, config, host_config, is_task=is_task, shallow_read_only=shallow_read_only
     )
     mounts, socket_warnings = await redirect_docker_socket(env, mounts, is_task=is_task)
-    warnings += socket_warnings
+    warnings += [*socket_warnings, *network_warnings]
     host_config = _resolve_namespace_modes(env, host_config)
-    check_links(env, host_config)
+    host_config = resolve_link_targets(env, host_config)
     endpoints = resolve_endpoints(env, requested_config, host_config, request.NetworkingConfig)
     warnings += list_ignored_options(request, host_config, env.settings.current.default_shm_size)
     warnings += list_endpoint_warnings(env, endpoints)

@@ -372,6 +372,20 @@ CHECKOUT_COMMITS: Final = _stack_default_of_0_4(
     "records a commit only with `--commit`",
     "records the commit of the checkout",
 )
+ADDRESSES_WITHOUT_NETWORK: Final = BehaviorChange(
+    "`--ip` or `--ip6` with the network `none`, `host` or `container:NAME`",
+    "is ignored, with a warning",
+    "is refused, as with Docker",
+    needs_swarm=False,
+    level=CompatibilityLevel.V0_5,
+)
+EXPOSED_PORTS_OF_JOINED_NETWORK: Final = BehaviorChange(
+    "`--expose` with the network `container:NAME`",
+    "is accepted",
+    "is refused, as with Docker",
+    needs_swarm=False,
+    level=CompatibilityLevel.V0_5,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",
@@ -746,6 +760,23 @@ DEFAULTS_OF_NEW_STACKS: Final = _corrected_in_0_5(
     "a new stack below the level 0.4.0, without `--defaults`",
     "gets the defaults 0.4.0 once all managers are upgraded",
     "gets the defaults 0.3.0",
+)
+LINKS_TO_JOINED_NETWORKS: Final = _corrected_in_0_5(
+    "`--link` to a container that shares another's network",
+    "fails at the start",
+    "links to that other container, as with Docker",
+    needs_swarm=False,
+)
+REPEATED_ARGUMENTS: Final = _corrected_in_0_5(
+    "a repeated query argument: `node` of a build, `network` of `/traefik`, or `rollback` or "
+    "`restoreSecrets` of a service",
+    "counts with its last value in some steps",
+    "counts with its first value, as every other does",
+)
+HOST_PORT_DRAINS: Final = _corrected_in_0_5(
+    "a stopping task with a host port or `skep.stop-delay`, and without an overlay network",
+    "gets its stop signal at once",
+    "gets it after its stop delay, and once its pending connections are accepted",
 )
 
 

@@ -7,9 +7,14 @@ from __future__ import annotations
 
 from engine.core.containers import restart
 from engine.core.logs.log_options import check_log_config
+from skep.api.compatibility import (
+    ADDRESSES_WITHOUT_NETWORK,
+    EXPOSED_PORTS_OF_JOINED_NETWORK,
+    CompatibilityLevel,
+)
 from skep.api.errors import InvalidArgument
 from skep.api.signals import parse_signal
-from skep.api.types.containers import ContainerConfig, HostConfig
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
 from skep.process.times import MILLISECOND_NS
 
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)
@@ -142,6 +147,39 @@ def _check_network(config: ContainerConfig, host_config: HostConfig) -> None:
             )
         if config.Hostname:
             raise InvalidArgument("conflicting options: hostname and the network mode")
+
+
+def check_unusable_network_options(
+    request: ContainerCreateRequest, host_config: HostConfig, level: CompatibilityLevel
+) -> list[str]:
+    """Reject options that need a network of the container's own; below their level, warn.
+
+    Only the request counts: the image's exposed ports are no conflict.
+    Errors:  InvalidArgument.
+    """
+    mode = host_config.NetworkMode
+    is_joined = joined_container(mode) is not None
+    # Below the level, `list_ignored_options` warns of the address.
+    refuses_addresses = not ADDRESSES_WITHOUT_NETWORK.is_disabled_at(level)
+    if refuses_addresses and (is_joined or mode in {"host", "none"}) and _has_static_ip(request):
+        raise InvalidArgument(
+            f"invalid config for network {mode}: "
+            "user specified IP address is supported on user defined networks only"
+        )
+    if not (is_joined and request.ExposedPorts):
+        return []
+    conflict = "conflicting options: port exposing and the container type network mode"
+    if not EXPOSED_PORTS_OF_JOINED_NETWORK.is_disabled_at(level):
+        raise InvalidArgument(conflict)
+    return [
+        f"{conflict}; the compatibility level {EXPOSED_PORTS_OF_JOINED_NETWORK.level} refuses this"
+    ]
+
+
+def _has_static_ip(request: ContainerCreateRequest) -> bool:
+    endpoints = request.NetworkingConfig.EndpointsConfig if request.NetworkingConfig else None
+    configs = (settings.IPAMConfig for settings in (endpoints or {}).values() if settings)
+    return any(ipam.IPv4Address or ipam.IPv6Address for ipam in configs if ipam)
 
 
 def _check_links(host_config: HostConfig) -> None:

@@ -194,7 +194,9 @@ async def assert_not_dropped(
 def build_request(mode: str, name: str, **host_config: Any) -> dict[str, Any]:
     """Return the plain request with which a field is compared."""
     host_config["NetworkMode"] = "container:donor" if mode == "joined" else mode
-    return {"Image": "busybox", "HostConfig": host_config, **COMPANIONS.get(name, {})}
+    # A container cannot expose ports in another's network.
+    companions = {} if mode == "joined" else COMPANIONS.get(name, {})
+    return {"Image": "busybox", "HostConfig": host_config, **companions}
 
 
 def with_sample(request: Mapping[str, Any], name: str) -> dict[str, Any]:
