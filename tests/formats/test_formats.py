@@ -21,7 +21,8 @@ from manager.raft.storage.tables import MIGRATIONS as RAFT_MIGRATIONS
 from manager.state.core import additions
 from manager.state.core.migrate import SCHEMA
 from skep.api import wire_version
-from skep.api.formats import CLUSTER_SCHEMA, FILES
+from skep.api.compatibility import CompatibilityLevel, get_newest_level
+from skep.api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
 from skep.pki.keyring import KeyFile
 from skep.process.sqlite import migrate, open_database
 from tests.formats.shapes import FORMATS, Shape, shape_of
@@ -42,6 +43,8 @@ VERSIONS: Mapping[str, int] = {
 }
 # Formats that mixed versions read register each added field with the version that added it.
 REGISTERED_FIELDS = {"cluster state": additions.FIELDS, "node messages": wire_version.ADDED_FIELDS}
+# Each release adds its own level to these, which is stored only once all managers run that release.
+LEVEL_ENUMS = {"CompatibilityLevel", "StackDefaults"}
 
 ENGINE_DB_VERSION_1 = """
 CREATE TABLE schema (version INTEGER NOT NULL);
@@ -92,6 +95,10 @@ def _added_fields(before: Shape, now: Shape) -> set[str]:
 @pytest.mark.parametrize("name", FORMATS)
 def test_released_fields_keep_their_names_and_types(release: Path, name: str) -> None:
     before, now = read_shapes(release)[name], shape_of(FORMATS[name])
+    for enum in LEVEL_ENUMS & now.keys():
+        levels = map(CompatibilityLevel, now[enum].split())
+        newest = get_newest_level(release.stem)
+        now[enum] = " ".join(level for level in levels if not newest.is_below(level))
 
     assert {field: kind for field, kind in before.items() if now.get(field) != kind} == {}
 
@@ -116,6 +123,22 @@ def test_added_fields_are_registered_with_their_version(name: str) -> None:
     }
 
     assert added == registered
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)
+def test_released_schema_gains_no_field(release: Path) -> None:
+    """The release's managers claim to read that schema, and would drop the field."""
+    [schema] = (n for n, version in MIN_RELEASE_BY_SCHEMA.items() if version == release.stem)
+    released = read_shapes(release)["cluster state"]
+    added = _added_fields(released, shape_of(FORMATS["cluster state"]))
+    of_schema = {
+        f"{kind.__name__}.{field}"
+        for kind, fields in additions.FIELDS.items()
+        for field, since in fields.items()
+        if since <= schema
+    }
+
+    assert added & of_schema == set()
 
 
 def test_upgrade_check_uses_the_actual_format_versions() -> None:

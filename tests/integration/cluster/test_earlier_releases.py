@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
-from tests.formats import second_release, third_release
+from skep.api.formats import CLUSTER_SCHEMA
+from tests.formats import fourth_release, second_release, third_release
 from tests.formats.first_release import ARCHIVE, STABLE_FIELDS, archive_hosts, inspect_all
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.lan import run
-from tests.integration.cluster.releases import UpgradableHost
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
 from tests.support.docker_plugins import needs_plugins
@@ -154,3 +157,33 @@ def test_data_of_the_third_release_opens_with_stacks_claims_secrets_and_policy()
         assert first.get("/nodes/host2")["Drain"]["State"] == "complete"
         assert first.get("/services/aborted")["UpdateStatus"]["State"] == "rollback_paused"
         assert first.skep("compatibility", "show", "-q") == "0.3.0\n"
+
+
+def test_data_of_the_fourth_release_opens_with_its_level_and_the_defaults_of_its_stacks() -> None:
+    with archive_hosts(UpgradableHost, fourth_release.NAME) as hosts:
+        first = hosts[0]
+        open_archive(hosts, fourth_release.ARCHIVE)
+        wait_until(lambda: first.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, "the schema")
+
+        check_objects(first, except_service="paused")
+        before = json.loads((first.root / "routes.json").read_text())
+        for route, response in fourth_release.read_routes(first).items():
+            assert is_subset(without_empty(before[route]), without_empty(response)), route
+        assert read_in_task(first, "blog_db", "/data/first", "/etc/motd") == "firstsecond"
+        assert {claim["Name"] for claim in first.get("/cluster/claims")} == {"db.1", "blog_rows"}
+        assert [host.get("/skep/compatibility")["Level"] for host in hosts] == ["0.4.0"] * 3
+
+        first.skep("compatibility", "set", "0.5.0")
+        defaults = [first.get(f"/stacks/{name}/settings")["Defaults"] for name in ("blog", "new")]
+        assert defaults == ["0.4.0", "0.5.0"]
+        # The release's own command works at a level that it cannot decode, also through the leader.
+        for host in hosts:
+            assert _run_fourth_release(host, "compatibility", "show", "-q") == "0.4.0\n"
+            file = str(first.root / "compose.yaml")
+            plan = ("stack", "plan", "--resolve-image=never", "-c", file, "new")
+            assert "new_db" in _run_fourth_release(host, *plan)
+
+
+def _run_fourth_release(host: UpgradableHost, *args: str) -> str:
+    command = [sys.executable, "-m", "agent", *args, "-H", host.url]
+    return subprocess.check_output(command, cwd=cache_release("0.4.0"), text=True)
