@@ -36,7 +36,7 @@ down: ## remove the cluster, and stop the single node; PURGE=1 deletes that node
 	@packaging/down.sh
 	@packaging/link_commands.sh --remove
 
-upgrade: ## restart the node with what is checked out, or TO=COMMIT; containers keep running
+upgrade: ## restart the node with what is checked out, or TO=COMMIT; without a node, renew the command
 	@packaging/upgrade.sh
 
 environment:

@@ -80,6 +80,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need docker-compose has docker-compose
     need iptables has iptables
     need git has git
+    need pipx has pipx
     need xz-utils has xz
     need libatomic1 has_library libatomic.so.1 # for Playwright
     need strace has strace

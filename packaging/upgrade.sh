@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Restart the running node with the version that is checked out here; its containers keep running.
 # The daemon keeps running if `skep upgrade --check` finds an obstacle.
+# On a machine without a node, only renew the clone's `skep` command.
 #   TO=COMMIT                 check that version out first, for example to downgrade
 #   SKEP_SOCKET, SKEP_STATE   as for up.sh
 set -euo pipefail
@@ -19,11 +20,13 @@ fail() {
 api() { curl -sf --max-time 5 --unix-socket "$socket" "http://skep$1"; }
 is_responding() { api /_ping >/dev/null; }
 is_service() { [ "$socket" = /run/skep.sock ] && [ -e /etc/systemd/system/skep.service ]; }
+has_node() { is_service || [ -e "$socket" ] || [ -e "$pidfile" ]; }
 is_alive() { grep -qs . "/proc/$1/cmdline"; } # a zombie has no command line
 check() { .venv/bin/skep upgrade --check --host "unix://$socket" "$@"; }
 
 install() {
-    packaging/system_packages.sh run && packaging/environment.sh run
+    if has_node; then packaging/system_packages.sh run || return; fi
+    packaging/environment.sh run
 }
 
 read_command() { # the daemon's directory, environment and command line
@@ -103,8 +106,35 @@ upgrade_to() {
     fi
 }
 
+renew_command() {
+    local target branch commit present
+    if [ -n "${TO:-}" ]; then
+        target=$(git rev-parse -q --verify "$TO^{commit}") || fail "There is no commit $TO."
+        branch=$(git branch --show-current)
+        commit=$(git rev-parse HEAD)
+        switch_to "$target"
+        if ! install; then
+            switch_back "$branch" "$commit"
+            fail "$TO could not be installed."
+        fi
+    else
+        install
+    fi
+    echo "No node runs on this machine. The command $PWD/.venv/bin/skep is renewed."
+    if present=$(command -v skep) && ! [ "$present" -ef .venv/bin/skep ]; then
+        echo "$present is another installation. If it came from pipx: pipx install --force ." >&2
+    fi
+}
+
 main() { # a function, so that bash parses it before a checkout changes or removes this file
-    is_responding || fail "No node answers on $socket: start it with make up."
+    if ! has_node; then
+        renew_command
+        exit
+    fi
+    if ! is_responding; then
+        packaging/environment.sh run # the old `skep` script may be why the node does not start
+        fail "No node answers on $socket: start it with make up."
+    fi
     is_service || read_command
     install
     if [ -n "${TO:-}" ]; then

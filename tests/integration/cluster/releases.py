@@ -33,7 +33,7 @@ _REPOSITORY = Path(__file__).parents[3]
 _CACHE = _REPOSITORY / "build/releases"
 _BUILD_FILES = (
     "pyproject.toml", "constraints.txt", "Makefile", "README.md", "CHANGELOG.md", "LICENSE",
-    ".gitignore",
+    ".gitignore", "client.py",
 )  # fmt: skip
 
 

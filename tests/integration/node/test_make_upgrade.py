@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import threading
@@ -22,10 +21,9 @@ from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import (
     OFFLINE_PIP,
     RELEASES,
-    copy_checkout,
     create_environment,
-    unpack_release,
 )
+from tests.integration.node.clones import create_clone, run_git
 from tests.integration.node.images import busybox_archive
 from tests.manual.pages import example
 from tests.support.certificates import make_certificates
@@ -53,16 +51,7 @@ class Clone:
     host: Host
 
     def git(self, *arguments: str) -> str:
-        identity = ("-c", "user.name=test", "-c", "user.email=test@example.test")
-        command = ["git", "-C", str(self.directory), *identity, *arguments]
-        return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
-
-    def commit(self, tag: str) -> None:
-        """Commit the files, with the installation of system packages stubbed out."""
-        (self.directory / "packaging/system_packages.sh").write_text("#!/bin/sh\n")
-        self.git("add", "--all")
-        self.git("commit", "-qm", tag)
-        self.git("tag", tag)
+        return run_git(self.directory, *arguments)
 
     def run(self, commands: str) -> tuple[int, str]:
         """Run commands in the clone on the host; return their exit code and output."""
@@ -85,16 +74,7 @@ class Clone:
 def clone(request: pytest.FixtureRequest) -> Iterator[Clone]:
     """Yield a clone in which the release `request.param` is checked out and installed."""
     with hosts_on_a_lan(1, CloneHost) as (host,):
-        clone = Clone(host.root / "clone", host)
-        clone.directory.mkdir()
-        unpack_release(RELEASES[request.param], request.param, clone.directory)
-        for name in ("tests", "docs", "bench", *clone.directory.glob("*.dist-info")):
-            shutil.rmtree(clone.directory / name)
-        clone.git("init", "-qb", "main")
-        clone.commit("old")
-        clone.git("rm", "-rq", ".")
-        copy_checkout(clone.directory)
-        clone.commit("new")
+        clone = Clone(create_clone(request.param, host.root / "clone"), host)
         clone.git("checkout", "-q", "old")
         create_environment(clone.directory / ".venv")
         code, output = clone.run("packaging/environment.sh run")
@@ -170,7 +150,7 @@ def test_container_keeps_running_through_an_upgrade_from_each_release(
     host.docker("run", "-d", "--name", "web", "--stop-signal=KILL", "busybox", "sleep", "1000")
     state = ("inspect", "-f", "{{.State.Status}} {{.State.Pid}}", "web")
     before = host.docker(*state).stdout
-    if release == "0.3.0":  # the earlier ones have no such flag
+    if release not in ("0.1.0", "0.2.0"):  # these have no such flag
         _, output = clone.run(
             f".venv/bin/skep upgrade --check -H {host.url} --release {REPOSITORY}"
         )
@@ -184,7 +164,7 @@ def test_container_keeps_running_through_an_upgrade_from_each_release(
     assert host.docker(*state).stdout == before
 
 
-@pytest.mark.parametrize("clone", ["0.2.0", "0.3.0"], indirect=True)
+@pytest.mark.parametrize("clone", ["0.2.0", "0.3.0", "0.4.0"], indirect=True)
 @pytest.mark.timeout(600)
 def test_script_of_a_release_upgrades_to_this_version_and_this_one_goes_back(clone: Clone) -> None:
     def list_versions() -> set[str]:
