@@ -80,6 +80,13 @@ def test_package_keeps_each_page_name_of_a_release(commit: str, installed: Path)
     assert [name for name in names if not (installed / name).is_file()] == []
 
 
+@needs_repository
+def test_package_keeps_each_page_of_the_fourth_release(installed: Path) -> None:
+    paths = run_git("ls-tree", "-r", "--name-only", "6e62e7b70:docs")
+
+    assert [path for path in paths if not (installed / path).is_file()] == []
+
+
 def test_package_has_the_whole_manual_and_the_site(installed: Path) -> None:
     files = [path.relative_to(ROOT) for path in ROOT.glob("docs/**/*") if path.is_file()]
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.integration.cluster.access import add_tls_ports
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry
-from tests.integration.cluster.releases import RELEASES, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.images import ImageSpec, busybox_layer, docker_archive
 from tests.manual import shell
@@ -82,11 +82,10 @@ def main() -> None:
     """Write the transcript of the chapter that the command line names."""
     [name] = sys.argv[1:]
     chapter = CHAPTERS[name]
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
-        release = unpack_release(RELEASES[chapter.version], chapter.version, Path(directory))
-        with start_cluster(release, chapter) as hosts:
-            bin_dir = write_command(release, release / "test-bin")
-            transcript = run_steps(hosts, release, chapter.steps, bin_dir)
+    release = cache_release(chapter.version)
+    with tempfile.TemporaryDirectory() as directory, start_cluster(release, chapter) as hosts:
+        bin_dir = write_command(release, Path(directory, "bin"))
+        transcript = run_steps(hosts, release, chapter.steps, bin_dir)
     (TRANSCRIPTS / f"{name}.txt").write_text(transcript)
 
 

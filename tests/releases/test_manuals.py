@@ -2,41 +2,21 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from skep.api.compatibility import CHANGES, NEWEST_LEVEL
-from skep.api.formats import CLUSTER_SCHEMA
-from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.releases import RELEASES, unpack_release
-from tests.integration.cluster.swarm import nodes, wait_for_node_state
+from tests.integration.cluster.releases import cache_release
 from tests.integration.node.registry import BINARY as REGISTRY
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT
 from tests.releases.examples import CHAPTERS, LEFT_OUT, Chapter
 from tests.releases.record import TRANSCRIPTS, start_cluster, write_command
-from tests.releases.transcript import read_blocks, run_steps
+from tests.releases.transcript import read_blocks, run_steps, without_added_fields
+from tests.releases.upgrade import upgrade
 from tests.support.docker_plugins import CONFIGS
-from tests.support.waiting import wait_until
-
-
-def upgrade(hosts: Cluster, version: str) -> None:
-    manager = hosts[0]
-    for host in reversed(hosts):
-        host.change_release(None)
-    wait_until(lambda: manager.info()["ControlAvailable"], "the manager", 60)
-    wait_until(lambda: manager.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, "the schema", 60)
-    for host in hosts:
-        wait_for_node_state(manager, host, "Ready")
-    wait_until(
-        lambda: all(version not in node["EngineVersion"] for node in nodes(manager).values()),
-        "the agents' sessions",
-        60,
-    )
 
 
 def apply_corrections(recorded: str, chapter: Chapter) -> str:
@@ -48,27 +28,9 @@ def apply_corrections(recorded: str, chapter: Chapter) -> str:
     return recorded
 
 
-def without_added_fields(transcript: str, recorded: str) -> list[str]:
-    """Return a transcript's lines. A JSON object that has only gained fields counts as recorded."""
-    lines = transcript.splitlines()
-    for index, (line, old) in enumerate(zip(lines, recorded.splitlines(), strict=False)):
-        is_json = line.startswith('    {"') and old.startswith('    {"')
-        if is_json and line != old and has_fields(json.loads(line), json.loads(old)):
-            lines[index] = old
-    return lines
-
-
-def has_fields(now: Any, before: Any) -> bool:
-    if isinstance(now, dict) and isinstance(before, dict):
-        return all(key in now and has_fields(now[key], value) for key, value in before.items())
-    if isinstance(now, list) and isinstance(before, list):
-        return len(now) == len(before) and all(map(has_fields, now, before))
-    return bool(now == before)
-
-
 @pytest.mark.parametrize("version", LEFT_OUT)
-def test_every_block_is_run_or_has_a_reason(version: str, tmp_path: Path) -> None:
-    blocks = read_blocks(unpack_release(RELEASES[version], version, tmp_path))
+def test_every_block_is_run_or_has_a_reason(version: str) -> None:
+    blocks = read_blocks(cache_release(version))
     chapters = [chapter for chapter in CHAPTERS.values() if chapter.version == version]
     run = {step.source for chapter in chapters for step in chapter.steps}
     left_out = set().union(*LEFT_OUT[version].values())
@@ -84,9 +46,9 @@ def test_examples_give_the_results_of_their_release(name: str, tmp_path: Path) -
     chapter, version = CHAPTERS[name], CHAPTERS[name].version
     if chapter.has_registry and (REGISTRY is None or not CONFIGS):
         pytest.skip("needs docker-registry and buildx")
-    release = unpack_release(RELEASES[version], version, tmp_path)
+    release = cache_release(version)
     with start_cluster(release, chapter) as hosts:
-        upgrade(hosts, version)
+        upgrade(hosts)
         kept_level = "0.3.0" if version == "0.3.0" else "0.2.0"
         assert hosts[0].skep("compatibility", "show", "-q").strip() == kept_level
 

@@ -111,6 +111,24 @@ def run_steps(hosts: Cluster, release: Path, steps: Sequence[Step], bin_dir: Pat
     return "".join(f"{line}\n" for step in steps for line in _run(hosts, blocks, step, bin_dir))
 
 
+def without_added_fields(transcript: str, recorded: str) -> list[str]:
+    """Return a transcript's lines. A JSON object that has only gained fields counts as recorded."""
+    lines = transcript.splitlines()
+    for index, (line, old) in enumerate(zip(lines, recorded.splitlines(), strict=False)):
+        is_json = line.startswith('    {"') and old.startswith('    {"')
+        if is_json and line != old and _has_fields(json.loads(line), json.loads(old)):
+            lines[index] = old
+    return lines
+
+
+def _has_fields(now: Any, before: Any) -> bool:
+    if isinstance(now, dict) and isinstance(before, dict):
+        return all(key in now and _has_fields(now[key], value) for key, value in before.items())
+    if isinstance(now, list) and isinstance(before, list):
+        return len(now) == len(before) and all(map(_has_fields, now, before))
+    return bool(now == before)
+
+
 def _run(
     hosts: Cluster, blocks: Mapping[BlockKey, str], step: Step, bin_dir: Path
 ) -> Iterator[str]:
@@ -131,8 +149,8 @@ def _run(
         manager=hosts[0].address,
         url=hosts[0].url,
         own=host.address,
-        worker=hosts[1].address,
-        worker_url=hosts[1].url,
+        worker=hosts[-1].address,
+        worker_url=hosts[-1].url,
         servers=SERVERS_FILE,
     )
     script = f"{prelude}{step.setup}\n"

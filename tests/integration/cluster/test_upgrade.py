@@ -36,6 +36,7 @@ from tests.integration.cluster.swarm import (
     nodes,
     wait_for_managers,
     wait_for_node_state,
+    wait_until_settled,
 )
 from tests.manual import shell
 from tests.manual.pages import example
@@ -352,3 +353,36 @@ def test_access_policy_reaches_a_worker_of_the_second_release_at_its_upgrade(
         wait_until(lambda: "owns nor lists" in str(tasks(manager, "shop_db")), "a rejection", 60)
         apply_policy(manager, build_policy("rows"))
         wait_until(lambda: count_restarts() == [2], "the restarted task", 40)
+
+
+@pytest.mark.timeout(600)  # four restarts of daemons, each waited for
+def test_cluster_of_the_fourth_release_deploys_while_its_managers_are_mixed(tmp_path: Path) -> None:
+    """One manager returns to 0.4.0 after a deploy through this version."""
+    release = cache_release("0.4.0")
+    file = tmp_path / "app.yml"
+    file.write_text(
+        "services: {app: {image: busybox, command: [sleep, 1d], stop_signal: SIGKILL,"
+        " deploy: {mode: global, update_config: {monitor: 1s}}}}"
+    )
+    deploy = f"skep stack deploy --resolve-image never -c {file} mixed"
+    with hosts_on_a_lan(2, partial(UpgradableHost, program=release)) as hosts:
+        create_swarm(hosts, managers=2, heartbeat=HEARTBEAT)
+        load_busybox(hosts)
+        first, second = hosts
+
+        def change(host: UpgradableHost, program: Path | None) -> None:
+            assert _schema(first) == 4
+            host.change_release(program)
+            wait_until_settled(hosts, managers=2)
+
+        change(second, None)
+        shell.run(second, deploy)
+        before = container_ids(hosts)
+        for host, program in ((second, release), (second, None), (first, None)):
+            change(host, program)
+        wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
+
+        assert "has no changes" in shell.run(first, deploy)
+        assert all(before)
+        assert container_ids(hosts) == before
+        assert first.skep("compatibility", "show", "-q") == "0.4.0\n"

@@ -1,0 +1,28 @@
+"""Upgrade a cluster of a release to this version."""
+
+from __future__ import annotations
+
+from skep.api.errors import SkepError
+from skep.api.formats import CLUSTER_SCHEMA
+from skep.process.version import installed_version
+from tests.integration.cluster.hosts import Cluster
+from tests.support.waiting import wait_until
+
+
+def upgrade(hosts: Cluster) -> None:
+    """Upgrade the workers, then the first host, which is the manager; wait for all sessions."""
+    manager = hosts[0]
+    for host in reversed(hosts):
+        host.change_release(None)
+
+    def is_upgraded() -> bool:
+        try:
+            return manager.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA and all(
+                node["Status"]["State"] == "ready"
+                and installed_version() in node["Description"]["Engine"]["EngineVersion"]
+                for node in manager.get("/nodes")
+            )
+        except SkepError:  # the manager is starting
+            return False
+
+    wait_until(is_upgraded, "the new schema and the agents' sessions", 120)
