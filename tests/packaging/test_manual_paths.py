@@ -82,7 +82,7 @@ def test_package_keeps_each_page_name_of_a_release(commit: str, installed: Path)
 
 @needs_repository
 def test_package_keeps_each_page_of_the_fourth_release(installed: Path) -> None:
-    paths = run_git("ls-tree", "-r", "--name-only", "6e62e7b70:docs")
+    paths = run_git("ls-tree", "-r", "--name-only", "6e62e7b70", "docs/")
 
     assert [path for path in paths if not (installed / path).is_file()] == []
 

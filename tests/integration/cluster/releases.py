@@ -35,6 +35,8 @@ _BUILD_FILES = (
     "pyproject.toml", "constraints.txt", "Makefile", "README.md", "CHANGELOG.md", "LICENSE",
     ".gitignore", "client.py",
 )  # fmt: skip
+_SOURCE_FOLDERS = (*PACKAGES, "packaging", "helm")
+INSTALLATION_PATHS = (*_SOURCE_FOLDERS, *_BUILD_FILES)
 
 
 def unpack_release(commit: str, version: str, directory: Path) -> Path:
@@ -74,7 +76,7 @@ def cache_release(version: str) -> Path:
 def copy_checkout(directory: Path) -> Path:
     """Copy the files of this checkout that an installation needs into a directory."""
     ignored = shutil.ignore_patterns("web", "__pycache__")
-    for name in (*PACKAGES, "packaging", "helm"):
+    for name in _SOURCE_FOLDERS:
         shutil.copytree(_REPOSITORY / name, directory / name, ignore=ignored)
     for name in _BUILD_FILES:
         shutil.copy(_REPOSITORY / name, directory)

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
-import tempfile
-from functools import cache
 from pathlib import Path
 
-from tests.integration.cluster.releases import cache_release, copy_checkout
+import pytest
 
-_UNUSED = shutil.ignore_patterns("tests", "docs", "bench", "web", "*.dist-info", "__pycache__")
+from tests.integration.cluster.releases import INSTALLATION_PATHS, RELEASES
+
+_REPOSITORY = Path(__file__).parents[3]
+_UNUSED = ("tests", "docs", "bench", "dashboard/web", "skep/dashboard/web")
+_APT_SCRIPT = "packaging/system_packages.sh"
 
 
-def run_git(directory: Path, *arguments: str) -> str:
+def run_git(directory: Path, *arguments: str, stdin: str = "") -> str:
     """Run Git in a directory; return its output."""
     identity = ("-c", "user.name=test", "-c", "user.email=test@example.test")
     command = ["git", "-C", str(directory), *identity, *arguments]
-    return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
+    result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    return result.stdout.strip()
 
 
 def create_clone(version: str, directory: Path) -> Path:
@@ -25,33 +28,29 @@ def create_clone(version: str, directory: Path) -> Path:
 
     The clone has no files until the caller checks a commit out.
     """
-    run_git(
-        directory.parent,
-        "clone",
-        "-q",
-        "--no-checkout",
-        _create_origin(version).name,
-        str(directory),
-    )
+    find_release = ["git", "-C", str(_REPOSITORY), "cat-file", "-e", RELEASES[version]]
+    if subprocess.run(find_release, capture_output=True, check=False).returncode != 0:
+        pytest.skip(f"needs {RELEASES[version]} in the repository's history")
+    origin = directory.with_name("origin")
+    origin.mkdir()
+    run_git(origin, "init", "-qb", "main")
+    # It borrows this repository's objects, because writing thousands of files takes long.
+    objects = run_git(_REPOSITORY, "rev-parse", "--path-format=absolute", "--git-path", "objects")
+    (origin / ".git/objects/info/alternates").write_text(f"{objects}\n")
+    run_git(origin, "read-tree", RELEASES[version])
+    _commit_index(origin, "old")
+    run_git(origin, "read-tree", "--empty")
+    run_git(_REPOSITORY, f"--git-dir={origin}/.git", "--work-tree=.", "add", *INSTALLATION_PATHS)
+    _commit_index(origin, "new")
+    run_git(origin, "clone", "-q", "--shared", "--no-checkout", ".", str(directory))
     return directory
 
 
-@cache
-def _create_origin(version: str) -> tempfile.TemporaryDirectory[str]:
-    """Return a directory with the repository, which is removed when the process ends."""
-    folder = tempfile.TemporaryDirectory(prefix="skep-origin-")
-    origin = Path(folder.name)
-    shutil.copytree(cache_release(version), origin, ignore=_UNUSED, dirs_exist_ok=True)
-    run_git(origin, "init", "-qb", "main")
-    _commit(origin, "old")
-    run_git(origin, "rm", "-rq", ".")
-    _commit(copy_checkout(origin), "new")
-    return folder
-
-
-def _commit(directory: Path, tag: str) -> None:
-    """Commit the files, with a stand-in for the script that calls apt."""
-    (directory / "packaging/system_packages.sh").write_text("#!/bin/sh\necho system packages\n")
-    run_git(directory, "add", "--all")
-    run_git(directory, "commit", "-qm", tag)
-    run_git(directory, "tag", tag)
+def _commit_index(origin: Path, tag: str) -> None:
+    """Commit the files that an installation needs, with a stand-in for the script of apt."""
+    run_git(origin, "rm", "-rqf", "--cached", "--ignore-unmatch", *_UNUSED)
+    stand_in = "#!/bin/sh\necho system packages\n"
+    blob = run_git(origin, "hash-object", "-w", "--stdin", stdin=stand_in)
+    run_git(origin, "update-index", "--cacheinfo", f"100755,{blob},{_APT_SCRIPT}")
+    run_git(origin, "commit", "-qm", tag)
+    run_git(origin, "tag", tag)
