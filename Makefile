@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-peers bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
+.PHONY: help up cluster down upgrade test test-all test-changed test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-peers bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -57,6 +57,10 @@ test: test-environment ## run the unit tests and each feature's main tests, in 1
 test-all: TEST_TIMEOUT = 3h
 test-all: test-environment ## run all tests, also upgrades, packages and the releases' manuals
 	@$(RUN_TESTS) $(TESTS)
+
+test-changed: test-environment ## run the tests of the changed folders and of their importers; BASE=COMMIT
+	@$(BIN)/python -m tests.suite.changed $(BASE) >build/changed-tests
+	@if [ -s build/changed-tests ]; then $(RUN_TESTS) @build/changed-tests; else echo "No test to run."; fi
 
 test-quick: environment ## run the unit tests, except the property tests; needs no root
 	@$(BIN)/pytest -q -n auto --dist worksteal -m "not hypothesis" tests/unit

@@ -32,14 +32,14 @@ class _MainTests:
         self._files = {_TESTS / entry.partition("::")[0] for entry in self._entries}
 
     def pytest_ignore_collect(self, collection_path: Path) -> bool | None:
-        is_slow = collection_path.is_file() and _is_in_slow_folder(collection_path)
+        is_slow = collection_path.is_file() and is_in_slow_folder(collection_path)
         return True if is_slow and collection_path not in self._files else None
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         items[:] = [
             item
             for item in items
-            if not _is_in_slow_folder(item.path) or self._entries & list_entries(item.nodeid)
+            if not is_in_slow_folder(item.path) or self._entries & list_entries(item.nodeid)
         ]
 
 
@@ -50,5 +50,6 @@ def list_entries(test_id: str) -> set[str]:
     return {name, *("::".join(parts[: length + 1]) for length in range(len(parts)))}
 
 
-def _is_in_slow_folder(path: Path) -> bool:
+def is_in_slow_folder(path: Path) -> bool:
+    """Return whether `make test` runs only the main tests of this file."""
     return any(path.is_relative_to(_TESTS / folder) for folder in _SLOW_FOLDERS)
