@@ -7,9 +7,11 @@ import inspect
 import os
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 # The factor for all timeouts. It is raised on slow, emulated machines.
 TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
+_PROCESS_POLL_S = 0.02
 
 
 def wait_until(
@@ -24,6 +26,30 @@ def wait_until(
         time.sleep(interval_s * TIMEOUT_SCALE)
         # Most polls start a process, so they slow down: they must not starve the awaited work.
         interval_s = min(1.5 * interval_s, 0.1)
+
+
+def wait_for_process(
+    pid: int, condition: Callable[[], object], what: str, timeout_s: float = 20.0
+) -> None:
+    """Wait until the condition holds, for as long as a process makes progress.
+
+    Only the time that the process sleeps counts, and not its work or its wait for a busy machine.
+    """
+    remaining_s = timeout_s * TIMEOUT_SCALE
+    while not condition():
+        if remaining_s < 0:
+            raise AssertionError(f"timed out waiting for {what}")
+        time.sleep(_PROCESS_POLL_S)
+        if read_process_state(pid) not in ("R", "D"):
+            remaining_s -= _PROCESS_POLL_S
+
+
+def read_process_state(pid: int) -> str:
+    """Return the letter of a process's state, as `ps` shows it; "X" if the process is gone."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+    except (FileNotFoundError, ProcessLookupError):
+        return "X"
 
 
 async def until(

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import ClassVar
 
 from tests.integration.cluster.shaping import LinkShape, shaped_link
-from tests.support.waiting import wait_until
+from tests.support.waiting import read_process_state, wait_until
 
 _PREFIX = "10.231.0."
 _PREFIX6 = "fd23:1::"
@@ -223,10 +223,7 @@ def _send_signal(pids: Iterable[int], number: signal.Signals) -> None:
 
 def is_alive(pid: int) -> bool:
     """Return whether a process still runs; a zombie does not."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
+    return read_process_state(pid) not in "ZX"
 
 
 def _all_pids() -> list[int]:

@@ -18,8 +18,8 @@ from typing import Any
 
 from skep.api.access.principal import SYSTEM, Principal, encode_principal
 from tests.support.ports import free_port
+from tests.support.waiting import wait_for_process
 
-_READY_TIMEOUT_S = 20.0
 _REQUEST_TIMEOUT_S = 40.0
 
 
@@ -178,9 +178,13 @@ class ManagerProcess:
     def _read_line(self) -> bytes:
         assert self.process is not None
         assert self.process.stdout is not None
-        readable, _, _ = select.select([self.process.stdout], [], [], _READY_TIMEOUT_S)
-        assert readable, f"the manager printed nothing: {self.log()}"
-        line = self.process.stdout.readline()
+        stdout = self.process.stdout
+        wait_for_process(
+            self.process.pid,
+            lambda: select.select([stdout], [], [], 0)[0],
+            f"the manager's first line; its log: {self.directory / 'log'}",
+        )
+        line = stdout.readline()
         assert line, f"the manager exited: {self.log()}"
         return line
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from docker.client import DockerClient
 
 from tests.support import xdist_worker
-from tests.support.waiting import TIMEOUT_SCALE, wait_until
+from tests.support.waiting import TIMEOUT_SCALE, wait_for_process
 
 
 def answers_ping(path: Path) -> bool:
@@ -85,7 +85,12 @@ class Node:
                 self.command,
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
             )  # fmt: skip
-        wait_until(self._is_responding, f"the daemon to answer; its log: {self.log}", 30)
+        self._wait_until_responding()
+
+    def _wait_until_responding(self) -> None:
+        assert self.process is not None
+        what = f"the daemon to answer; its log: {self.log}"
+        wait_for_process(self.process.pid, self._is_responding, what, 30)
 
     def _is_responding(self) -> bool:
         assert self.process is not None
@@ -101,7 +106,7 @@ class Node:
     def revive(self) -> None:
         """Make sure that the daemon responds, whatever state a test left it in."""
         if self.is_running():
-            wait_until(self._is_responding, f"the daemon to answer; its log: {self.log}", 30)
+            self._wait_until_responding()
         else:
             self.start()
 
