@@ -11,6 +11,7 @@ from pathlib import Path
 
 # The factor for all timeouts. It is raised on slow, emulated machines.
 TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
+_MAX_REST_S = 0.5
 _PROCESS_POLL_S = 0.02
 
 
@@ -20,11 +21,15 @@ def wait_until(
     """Wait until the condition holds. On a timeout, fail with a message that names `what`."""
     deadline_s = time.monotonic() + timeout_s * TIMEOUT_SCALE
     interval_s = 0.01
-    while not condition():
-        if time.monotonic() > deadline_s:
+    while True:
+        started_s = time.monotonic()
+        if condition():
+            return
+        if started_s > deadline_s:
             raise AssertionError(f"timed out waiting for {what}")
-        time.sleep(interval_s * TIMEOUT_SCALE)
-        # Most polls start a process, so they slow down: they must not starve the awaited work.
+        # Polls must not starve the awaited work: they slow down, and an expensive one rests longer.
+        rest_s = min(time.monotonic() - started_s, _MAX_REST_S)
+        time.sleep(max(interval_s * TIMEOUT_SCALE, rest_s))
         interval_s = min(1.5 * interval_s, 0.1)
 
 

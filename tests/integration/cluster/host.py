@@ -11,7 +11,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.lan import Lan, descendants, kill_all, read_cmdline, run
 from tests.integration.node.node import Node
 
@@ -73,11 +72,6 @@ class Host(Node):
         """Return the Swarm section of `docker info`."""
         swarm_info: dict[str, Any] = json.loads(self.docker("info", "-f", "{{json .Swarm}}").stdout)
         return swarm_info
-
-    def get(self, target: str) -> Any:
-        """Send a GET request to the API; return the decoded JSON."""
-        with connect_socket(self.socket).open("GET", target) as response:
-            return json.loads(response.read())
 
     def manager_pid(self) -> int | None:
         """Return the PID of the local manager, or None if none runs."""

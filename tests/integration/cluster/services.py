@@ -35,7 +35,7 @@ def wait_until_empty(hosts: Cluster) -> None:
     """Wait until no host has a container."""
     for host in hosts:
         wait_until(
-            lambda host=host: not host.docker("ps", "-aq").stdout,  # type: ignore[misc] # bound
+            lambda host=host: not host.get("/containers/json?all=1"),
             f"the containers of {host.hostname} to go",
         )
 

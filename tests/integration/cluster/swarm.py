@@ -102,11 +102,15 @@ def wait_for_managers(manager: Host, count: int) -> None:
 
 def wait_for_node_state(manager: Host, host: Host, state: str) -> None:
     """Wait until a manager reports this state for a host."""
-    wait_until(
-        lambda: nodes(manager)[host.hostname]["Status"] == state,
-        f"{host.hostname} to be {state}",
-        60,
-    )
+
+    def has_state() -> bool:
+        return any(
+            node["Status"]["State"] == state.lower()
+            for node in manager.get("/nodes")
+            if node.get("Description", {}).get("Hostname") == host.hostname
+        )
+
+    wait_until(has_state, f"{host.hostname} to be {state}", 60)
 
 
 def write_with_retry(manager: Host, timeout_s: float = 10) -> str:

@@ -13,9 +13,11 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from docker.client import DockerClient
 
+from skep.client.connection.api_client import connect_socket
 from tests.support import xdist_worker
 from tests.support.waiting import TIMEOUT_SCALE, wait_for_process
 
@@ -158,6 +160,11 @@ class Node:
             raise AssertionError(message)
         return result
 
+    def get(self, target: str) -> Any:
+        """Send a GET request to the API; return the decoded JSON."""
+        with connect_socket(self.socket).open("GET", target) as response:
+            return json.loads(response.read())
+
     def inspect(self, ref: str) -> dict[str, object]:
         """Return `docker inspect` of one container."""
         containers: list[dict[str, object]] = json.loads(
@@ -171,8 +178,7 @@ class Node:
 
     def remove_containers(self) -> None:
         """Remove every container, running or not."""
-        ids = self.docker("ps", "-aq", "--no-trunc").stdout.split()
-        if ids:
+        if ids := [container["Id"] for container in self.get("/containers/json?all=1")]:
             self.docker("rm", "-f", "-v", *ids)
 
     def remove_volumes(self) -> None:
