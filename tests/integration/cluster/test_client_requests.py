@@ -9,6 +9,7 @@ import gzip
 import http.client
 import io
 import json
+import re
 import socket
 import tarfile
 from collections.abc import Iterator
@@ -35,9 +36,13 @@ def host(swarm: Cluster) -> Host:
 
 @contextmanager
 def send(host: Host, name: str, container_id: str = "") -> Iterator[http.client.HTTPResponse]:
+    request = REQUESTS[name].replace("{id}", container_id).replace("{socket}", str(host.socket))
+    head, separator, body = request.encode().partition(b"\r\n\r\n")
+    if "{socket}" in REQUESTS[name]:
+        head = re.sub(rb"(?<=Content-Length: )\d+", b"%d" % len(body), head)
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(str(host.socket))
-        connection.sendall(REQUESTS[name].replace("{id}", container_id).encode())
+        connection.sendall(head + separator + body)
         with http.client.HTTPResponse(connection) as response:
             response.begin()
             yield response
