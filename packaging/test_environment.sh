@@ -39,5 +39,10 @@ done
 [ ${#needs_micromamba[@]} -eq 0 ] ||
     leave_out "they come from conda-forge, so put micromamba on PATH" "${needs_micromamba[@]}"
 
+# Otherwise each worker of the first run would compile all tests. The run reports their errors.
+if ! compgen -G 'tests/packaging/__pycache__/test_suite.*-pytest-*.pyc' >/dev/null; then
+    PYTHONDONTWRITEBYTECODE='' .venv/bin/pytest --collect-only >/dev/null || true
+fi
+
 mkdir -p build
 echo "${left_out[*]}" >build/left-out

@@ -337,6 +337,7 @@ def test_damaged_mark_is_refused(path: Path) -> None:
         asyncio.run(load_log(path))
 
 
+@pytest.mark.slow
 async def test_every_flipped_byte_is_harmless_or_refused(path: Path) -> None:
     """The test samples bytes of the database and of its write-ahead log."""
     log, _ = await open_log(path, OneKeyCipher())

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 from fastapi import FastAPI
 from fastapi.middleware import Middleware
+from starlette.routing import BaseRoute
 
 from manager.app import AppEnv, create_manager_app
 from manager.overload.monitor import LoadMonitor
@@ -20,6 +21,8 @@ from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
 
 _JSON = ((b"content-type", b"application/json"),)
+# FastAPI analyzes an application's routes in its first request, which takes longer than most tests.
+_SHARED_ROUTES: list[BaseRoute] = []
 
 
 def list_middleware(
@@ -41,7 +44,11 @@ def create_test_app(
     access: AccessControl = ALLOW_ALL,
 ) -> FastAPI:
     """Return a manager's application; by default that of the leader."""
-    return create_manager_app(env, access, list_middleware(env.store, leadership, leader))
+    app = create_manager_app(env, access, list_middleware(env.store, leadership, leader))
+    if not _SHARED_ROUTES:
+        _SHARED_ROUTES.extend(app.routes)
+    app.routes[:] = _SHARED_ROUTES
+    return app
 
 
 class ManagerApp:

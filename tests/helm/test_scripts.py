@@ -167,6 +167,7 @@ def test_backup_is_verified_and_replaces_the_oldest(manager: ManagerProcess, fil
     assert (kept, new.stat().st_size > 0) == (old[1], True)
 
 
+@pytest.mark.slow
 def test_retired_managers_leave_no_node(
     manager: ManagerProcess, files: Path, tmp_path: Path
 ) -> None:

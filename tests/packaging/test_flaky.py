@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 SUITE = """
 from pathlib import Path
 
@@ -20,6 +22,7 @@ def test_fails_the_first_time():
 """
 
 
+@pytest.mark.slow
 def test_one_failure_in_two_runs_is_listed(tmp_path: Path) -> None:
     (tmp_path / "test_sample.py").write_text(SUITE)
 

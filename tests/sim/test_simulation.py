@@ -17,7 +17,13 @@ _SEEDS_PER_TEST = 25
 _MAX_SEEDS_PER_MUTATION = 1000
 
 
-@pytest.mark.parametrize("first", range(1, SEEDS + 1, _SEEDS_PER_TEST))
+@pytest.mark.parametrize(
+    "first",
+    [
+        pytest.param(first, marks=() if first == 1 else pytest.mark.slow)
+        for first in range(1, SEEDS + 1, _SEEDS_PER_TEST)
+    ],
+)
 def test_invariants_hold_in_random_schedules(first: int) -> None:
     """tests/sim/schedule/oracle.py has the invariants; a failing seed replays exactly."""
     for seed in range(first, first + _SEEDS_PER_TEST):
@@ -28,6 +34,7 @@ def test_invariants_hold_in_random_schedules(first: int) -> None:
             raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.__name__)
 def test_mutation_is_detected(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) -> None:
     """A simulation that missed these bugs would prove nothing."""

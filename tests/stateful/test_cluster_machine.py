@@ -25,11 +25,15 @@ def _log_only_errors() -> Iterator[None]:
 
 @pytest.mark.hypothesis
 @pytest.mark.timeout(scaled(600))
-def test_invariants_hold_in_random_sequences_of_operations_and_faults() -> None:
-    limits = settings(max_examples=scaled(100), stateful_step_count=30, report_multiple_bugs=False)
+@pytest.mark.parametrize("count", [15, pytest.param(100, marks=pytest.mark.slow)])
+def test_invariants_hold_in_random_sequences_of_operations_and_faults(count: int) -> None:
+    limits = settings(
+        max_examples=scaled(count), stateful_step_count=30, report_multiple_bugs=False
+    )
     run_state_machine_as_test(ClusterMachine, settings=limits)
 
 
+@pytest.mark.slow
 @pytest.mark.hypothesis
 @pytest.mark.timeout(scaled(600))
 def test_data_is_safe_in_random_sequences_of_moves_backups_restores_and_faults() -> None:

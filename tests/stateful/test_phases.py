@@ -179,6 +179,7 @@ class PhasesMachine(RuleBasedStateMachine):
         assert [task for task in shop.view.tasks if task.pull_for] == []
 
 
+@pytest.mark.slow
 @pytest.mark.hypothesis
 @pytest.mark.timeout(scaled(300))
 def test_migrations_are_safe_in_random_sequences_of_deploys_and_faults() -> None:

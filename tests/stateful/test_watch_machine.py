@@ -154,6 +154,7 @@ class WatchMachine(RuleBasedStateMachine):
             assert int(image[1:]) < max(int(bad[1:]) for bad in self.bad_images)
 
 
+@pytest.mark.slow
 @pytest.mark.hypothesis
 @pytest.mark.timeout(scaled(300))
 def test_watch_periods_keep_their_promises_in_random_sequences() -> None:

@@ -1,8 +1,12 @@
-"""Select the tests of `make test`: all without daemons, and those of tests/main_tests.toml."""
+"""Select the tests of `make test`: those of tests/main_tests.toml, and all without daemons.
+
+Of the latter, tests with the mark `slow` are left to `make test-all`.
+"""
 
 from __future__ import annotations
 
 import tomllib
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -36,11 +40,12 @@ class _MainTests:
         return True if is_slow and collection_path not in self._files else None
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        items[:] = [
-            item
-            for item in items
-            if not is_in_slow_folder(item.path) or self._entries & list_entries(item.nodeid)
-        ]
+        items[:] = filter(self._is_selected, items)
+
+    def _is_selected(self, item: pytest.Item) -> bool:
+        if is_in_slow_folder(item.path):
+            return bool(self._entries & list_entries(item.nodeid))
+        return item.get_closest_marker("slow") is None
 
 
 def list_entries(test_id: str) -> set[str]:
@@ -50,6 +55,7 @@ def list_entries(test_id: str) -> set[str]:
     return {name, *("::".join(parts[: length + 1]) for length in range(len(parts)))}
 
 
+@cache
 def is_in_slow_folder(path: Path) -> bool:
     """Return whether `make test` runs only the main tests of this file."""
     return any(path.is_relative_to(_TESTS / folder) for folder in _SLOW_FOLDERS)

@@ -311,6 +311,7 @@ def _allow(*_args, **_keywords):
     return []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("holder", "rule"),
     [

@@ -67,6 +67,7 @@ def test_count_settles_at_the_load_after_tasks_without_a_limit_are_overloaded(si
     assert 18 <= max(sim.history) == sim.replicas <= 22
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("autoscale", "work"), [(CPU, 3), (REQUESTS, 60)], ids=["cpu", "requests"])
 def test_count_does_not_flap_in_an_hour_of_noise(sim, autoscale, work):
     sim.deploy(stack_spec(autoscale, ROUTE, replicas=6))
@@ -206,6 +207,7 @@ def test_node_without_a_gateway_keeps_a_service_from_scaling_to_zero(sim):
     assert "no gateway counts the requests of node host-w3" in sim.status.Problem
 
 
+@pytest.mark.slow
 def test_request_wakes_a_service_after_an_hour_of_silence(sim):
     sim.deploy(stack_spec({**REQUESTS, **CPU, "min": 0, "up-window": "1m"}, ROUTE))
     sim.idle_cores = 0.01

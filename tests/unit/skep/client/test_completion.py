@@ -82,6 +82,7 @@ def test_candidates(line: str, expected: str, capsys: pytest.CaptureFixture[str]
     assert words == expected.split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shell", "setup"),
     [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from pathlib import Path
 
 import pytest
@@ -33,7 +34,8 @@ def test_nothing_is_raised_in_except_star(package: str) -> None:
     wrapped = [
         f"{path.relative_to(_ROOT)}:{inner.lineno}"
         for path in find_source_files("*.py", [package])
-        for node in ast.walk(ast.parse(path.read_text()))
+        if re.search(r"except\s*\*", source := path.read_text())
+        for node in ast.walk(ast.parse(source))
         if isinstance(node, ast.TryStar)
         for handler in node.handlers
         for inner in ast.walk(handler)

@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
@@ -298,6 +299,7 @@ def iter_escapes(view: View, task: Task) -> Iterator[str]:
 
 
 # Each example starts a cluster, so shrinking a failure would take minutes.
+@pytest.mark.slow
 @settings(max_examples=settings().max_examples // 2, phases=[Phase.generate])
 @given(st.lists(WRITES, min_size=8, max_size=12), st.lists(CHANGES, min_size=12, max_size=12))
 def test_deployer_without_entitlements_stays_in_the_scope(writes, new_services):

@@ -134,7 +134,7 @@ def test_token_of_another_login_is_refused(nonce: str | None, is_required: bool)
         verify_nonce(verify(sign(nonce=nonce)), "mine", is_required=is_required)
 
 
-@pytest.mark.filterwarnings("error")
+@pytest.mark.filterwarnings("error", "ignore::ResourceWarning")  # of other tests' garbage
 @pytest.mark.parametrize("algorithm", ["EdDSA", "Ed25519"])
 def test_ed25519_is_accepted_under_both_names(algorithm: str) -> None:
     def to_text(data: bytes) -> str:

@@ -52,6 +52,7 @@ def test_fifth_of_twenty_requests_a_second_is_found_within_14_seconds(gateways):
         assert (kind, 0 < found_s - fault_s <= 14) == ("errors", True)
 
 
+@pytest.mark.slow
 def test_noisy_service_has_at_most_one_false_finding_in_a_week():
     # `python -m bench.anomalies` simulates more weeks, and other services.
     assert len([*iter_findings(Profile(), 1, WEEK_S)]) <= 1

@@ -66,6 +66,7 @@ def test_broken_version_at_5_percent_fails_within_5_seconds_and_30_requests(node
         assert canary.analyzer.counter.total.canary.errors <= 20  # the abort takes another report
 
 
+@pytest.mark.slow
 def test_at_most_1_percent_of_1000_good_rollouts_fail() -> None:
     random, failures = Random(22), []
     for seed in range(1000):
