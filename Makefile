@@ -10,7 +10,7 @@ TEST_TIMEOUT = 85m
 SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "$$docker"):$$PATH";
 RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 $(TEST_TIMEOUT) $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
-	--strict-skips --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
+	--strict-skips --check-leftovers=/run --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
 NPM_RUN = npm --prefix skep/dashboard/web --no-update-notifier run
 TYPE_PACKAGING = MYPYPATH=packaging $(BIN)/mypy -p reference -p site_hooks
 BUILD_SITE = NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict

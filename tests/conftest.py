@@ -1,11 +1,11 @@
-"""Settings for all tests: the Hypothesis profile, the order of tests, and soak skips."""
+"""Settings for all tests: the Hypothesis profile, the garbage collector, and soak skips."""
 
 from __future__ import annotations
 
 import gc
 import os
+import sys
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 import structlog
@@ -13,7 +13,10 @@ from hypothesis import HealthCheck, settings
 
 from tests.support.examples import IS_LONG, scaled
 
-pytest_plugins = [f"tests.suite.{name}" for name in ("namespaces", "tiers", "skips", "durations")]
+pytest_plugins = [
+    f"tests.suite.{name}"
+    for name in ("namespaces", "tiers", "order", "skips", "leftovers", "durations")
+]
 
 # Without this, a failed `assert` in a harness shows no values, and CI's summary no cause.
 pytest.register_assert_rewrite(
@@ -44,19 +47,9 @@ structlog.configure(
     ]
 )
 
-# Tests start hundreds of daemons and managers, which should share cached bytecode.
+# The workers, and the hundreds of daemons and managers that tests start, share cached bytecode.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-
-_LONGEST_FIRST = (
-    "integration/cluster",
-    "integration/node/builder",
-    "manual",
-    "integration/node",
-    "stateful",
-    "consensus",
-    "integration/managers",
-    "sim",
-)
+sys.dont_write_bytecode = False
 
 
 @pytest.fixture(scope="session")
@@ -69,15 +62,12 @@ def shared_swarm():
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run the slowest directories first, so that xdist workers finish at about the same time."""
-    here = Path(__file__).parent
-    rank = {here / name: number for number, name in enumerate(_LONGEST_FIRST)}
+    """Lift the time limit for `make test-long`, and skip soak tests in other runs."""
     for item in items if IS_LONG else ():
         item.add_marker(pytest.mark.timeout(0), append=False)
     for item in items:
         if item.get_closest_marker("soak") and not os.environ.get("SKEP_SOAK"):
             item.add_marker(pytest.mark.skip(reason="takes minutes: make test-soak"))
-    items.sort(key=lambda item: rank.get(item.path.parent, len(rank)))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -89,4 +79,5 @@ def pytest_collection():
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(20_000)  # the simulated clusters create many short-lived objects
         gc.enable()

@@ -35,7 +35,7 @@ _FEATURES_OUTSIDE_THE_REFERENCE = {
 @pytest.fixture(scope="module")
 def test_ids() -> list[str]:
     listing = subprocess.run(
-        [sys.executable, "-m", "pytest", "--collect-only", "-q", "--assert=plain"],
+        [sys.executable, "-m", "pytest", "--collect-only", "-q"],
         cwd=ROOT, capture_output=True, text=True, check=True,
     )  # fmt: skip
     return [line for line in listing.stdout.splitlines() if "::" in line]
@@ -83,6 +83,21 @@ def test_skip_that_no_list_allows_fails_the_run(tmp_path: Path, source: str, sta
     )  # fmt: skip
 
     assert (result.returncode, "does not allow" in result.stdout) == (status, bool(status))
+
+
+@pytest.mark.parametrize(("name", "status"), [("skep.sock", 1), ("sshd", 0)])
+def test_engines_new_file_fails_the_run(tmp_path: Path, name: str, status: int) -> None:
+    (tmp_path / "docker.sock").touch()
+    (tmp_path / "test_file.py").write_text(f"def test(): open('{tmp_path / name}', 'w').close()\n")
+    plugin = ("-p", "tests.suite.leftovers", f"--check-leftovers={tmp_path}")
+
+    result = subprocess.run(
+        [sys.executable, "-m", "pytest", *plugin, tmp_path],
+        cwd=ROOT, env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+
+    assert (result.returncode, name in result.stdout) == (status, bool(status))
 
 
 @pytest.mark.parametrize(("left_out", "expected"), [([], False), (["vault"], True)])

@@ -1,1 +1,1 @@
-"""The pytest plugins that run the suite: namespaces, tiers, allowed skips and durations."""
+"""The pytest plugins that select, order and isolate the tests, and check the whole run."""

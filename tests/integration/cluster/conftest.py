@@ -11,15 +11,9 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cluster.hosts import LIVE_HOSTS, Cluster, hosts_on_a_lan, start_all
-from tests.integration.cluster.shared_swarm import new_swarm
+from tests.integration.cluster.shared_swarm import SharedSwarm
 from tests.integration.node.images import BUSYBOX
-
-_SHAPE_OPTIONS = {
-    "HOSTS": "size",
-    "MANAGERS": "managers",
-    "HEARTBEAT": "heartbeat",
-    "HAS_TLS": "has_tls",
-}
+from tests.suite.order import HAS_SUCCESSOR, read_shape
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -52,27 +46,21 @@ def start_hosts() -> Iterator[Callable[[int], Cluster]]:
 
 
 @pytest.fixture(scope="module")
-def swarm(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+def swarm(request: pytest.FixtureRequest, shared_swarm: SharedSwarm) -> Iterator[Cluster]:
     """Provide one swarm, with the busybox image loaded, to all tests of a module.
 
-    By default it is the worker's shared swarm: a manager and two workers, whose heartbeat of 5 s
-    lets a restarted agent return before its node is marked down. A module gets a swarm of its own
-    if it sets HOSTS, MANAGERS (the first hosts), HEARTBEAT, HAS_TLS (a TLS port on each host, for
-    users who log in), or NEEDS_NEW_SWARM (it reads histories, which cleaning leaves).
+    By default it has a manager and two workers, whose heartbeat of 5 s lets a restarted agent
+    return before its node is marked down. A module may set HOSTS, MANAGERS (the first hosts) and
+    HEARTBEAT. Files with the same hosts and managers use one swarm in turn. A module gets its own
+    with HAS_TLS (a TLS port on each host, for users who log in), or with NEEDS_NEW_SWARM (it reads
+    histories, or causes faults that cleaning does not undo).
     """
-    module = vars(request.module)
-    shape = {option: module[name] for name, option in _SHAPE_OPTIONS.items() if name in module}
-    if shape or module.get("NEEDS_NEW_SWARM"):
-        with new_swarm(**shape) as hosts:
-            yield hosts
-        return
-    shared = request.getfixturevalue("shared_swarm")
     failures = request.session.testsfailed
-    yield shared.acquire()
-    if request.session.testsfailed == failures:
-        shared.release()
+    yield shared_swarm.acquire(read_shape(request.module))
+    if request.node.stash.get(HAS_SUCCESSOR, False) and request.session.testsfailed == failures:
+        shared_swarm.release()
     else:
-        shared.close()
+        shared_swarm.close()
 
 
 @pytest.hookimpl(wrapper=True)

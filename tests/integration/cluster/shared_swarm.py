@@ -1,4 +1,4 @@
-"""The swarm that the test files of one worker use in turn."""
+"""The swarm that a group of test files uses in turn; tests/suite/order.py forms the groups."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from typing import Any
 
 from skep.api.errors import SkepError
@@ -15,6 +16,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox, remove_services
 from tests.integration.cluster.swarm import create_swarm
+from tests.suite.order import SwarmShape
 from tests.support.waiting import wait_until
 
 _CLUSTER_LISTS = ("/services", "/tasks", "/secrets", "/configs", "/stacks", "/cluster/claims")
@@ -35,18 +37,26 @@ def new_swarm(
 
 
 class SharedSwarm:
-    """A swarm of the default shape. It is kept only if cleaning makes it equal to a new one."""
+    """A worker's swarm. It is kept only if cleaning makes it equal to a new one."""
 
     def __init__(self) -> None:
         self._stack = ExitStack()
         self._hosts: Cluster = []
+        self._shape: SwarmShape | None = None
         self._new_settings: list[Any] = []
         self._new_objects: list[Any] = []
 
-    def acquire(self) -> Cluster:
-        """Return the swarm, and start it if there is none."""
-        if not self._hosts:
-            self._hosts = self._stack.enter_context(new_swarm())
+    def acquire(self, shape: SwarmShape) -> Cluster:
+        """Return the kept swarm if it has this shape, or else start one."""
+        if self._shape is None or replace(self._shape, heartbeat=shape.heartbeat) != shape:
+            self.close()
+            self._hosts = self._stack.enter_context(
+                new_swarm(shape.size, shape.managers, shape.heartbeat, has_tls=shape.has_tls)
+            )
+        elif self._shape.heartbeat != shape.heartbeat:
+            self._hosts[0].docker("swarm", "update", "--dispatcher-heartbeat", shape.heartbeat)
+        self._shape = shape
+        if shape.is_shared:
             self._new_settings = _read_settings(self._hosts)
             self._new_objects = _list_objects(self._hosts)
         return list(self._hosts)
@@ -62,7 +72,7 @@ class SharedSwarm:
 
     def close(self) -> None:
         """Destroy the swarm."""
-        self._hosts = []
+        self._hosts, self._shape = [], None
         self._stack.close()
 
     def _clean(self) -> bool:
@@ -99,6 +109,7 @@ def _read_settings(hosts: Cluster) -> list[Any]:
     return [
         manager.get("/swarm")["Spec"],
         [(node["ID"], node["Spec"], node["Status"]["State"]) for node in nodes],
+        [node.get("ManagerStatus") for node in nodes],
         manager.get("/networks/ingress")["Id"],
         [_get_or_error(manager, path) for path in ("/cluster/access", "/cluster/trust")],
         _get_or_error(manager, "/cluster/access/users"),

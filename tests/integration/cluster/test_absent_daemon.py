@@ -35,6 +35,7 @@ from tests.support.waiting import wait_until
 HOSTS = 3
 MANAGERS = 3
 HEARTBEAT = "2s"
+NEEDS_NEW_SWARM = True
 
 _STATEFUL = ("--label", "skep.stateful=true", "--mount", "src=rows,dst=/rows")
 # Answers only if the address in DB does.

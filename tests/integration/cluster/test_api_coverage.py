@@ -8,6 +8,7 @@ from skep.api.access.table import find_operation
 from tests.integration.node.daemon_health import UnixConnection
 
 HOSTS = 1
+NEEDS_NEW_SWARM = True
 OPERATIONS = (Path(__file__).parents[2] / "data/docker-operations.txt").read_text().splitlines()[1:]
 # These keep a request from waiting, or from going to Docker Hub.
 QUERIES = {"/events": "?until=1", "/images/search": "?limit=x"}

@@ -20,6 +20,7 @@ from tests.support.waiting import wait_until
 HOSTS = 4
 MANAGERS = 3
 HEARTBEAT = "5s"
+NEEDS_NEW_SWARM = True
 
 _GREET = ("--network", "none", "busybox", "sh", "-c", "echo hello; sleep 3600")
 

@@ -21,6 +21,7 @@ from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
 MANAGERS = 2
+NEEDS_NEW_SWARM = True
 TIMEOUT_S = 60
 
 

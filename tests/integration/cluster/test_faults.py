@@ -40,6 +40,7 @@ from tests.support.waiting import wait_until
 
 HOSTS = 5
 MANAGERS = 3
+NEEDS_NEW_SWARM = True
 
 # A node that stalls for this long must count as slow, not as down.
 STALL_S = 3.0

@@ -33,6 +33,7 @@ pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
 
 HOSTS = 2
 HEARTBEAT = "60s"  # restarted daemons are back before they are missed
+NEEDS_NEW_SWARM = True
 _MESH_PORT, _CONTAINER_PORT, _UDP_PORT = 8080, 8090, 8091
 
 

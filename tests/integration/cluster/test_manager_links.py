@@ -23,6 +23,7 @@ from tests.support.waiting import wait_until
 
 HOSTS = MANAGERS = 3
 HEARTBEAT = "5s"
+NEEDS_NEW_SWARM = True
 
 
 def read_term(manager: Host) -> int:

@@ -40,6 +40,7 @@ from tests.support.waiting import wait_until
 HOSTS = 5
 MANAGERS = 3
 HEARTBEAT = "3s"
+NEEDS_NEW_SWARM = True
 
 HEALTH_CHECK = (
     "--health-cmd", "wget -q -O /dev/null http://127.0.0.1/", "--health-interval", "5m",
