@@ -15,7 +15,10 @@ from tests.support.monitoring_files import DASHBOARD_FILE, RULES_FILE
 from tests.support.source_packages import find_source_files
 
 GENERATED_FILES = sorted(
-    [*(f"docs/reference/{name}" for name in GENERATED_PAGES), "packaging/skep.1"]
+    [
+        *(f"docs/reference/{name}" for name in (*GENERATED_PAGES, "upgrade-notes.md")),
+        "packaging/skep.1",
+    ]
 )
 
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
+from msgspec.structs import replace
 
+from manager.services.update import update_service
 from manager.stacks.core.history import get_settings
 from manager.stacks.status import inspect_stack
 from manager.state.queries.stacks import list_revisions
@@ -92,6 +94,17 @@ def test_switch_from_the_defaults_0_4_replaces_no_task(shop):
 
     assert inspect_stack(shop.env, "shop").Defaults is StackDefaults.V0_5
     assert {task.id for task in shop.view.tasks} == task_ids
+
+
+def test_revision_of_other_commands_changes_records_the_stacks_defaults(shop):
+    shop.deploy(release("1"))
+    web = shop.get("web")
+    changed = replace(web.spec, TaskTemplate=service("web", "by-hand").TaskTemplate)
+    shop.call(update_service(shop.env, web.id, web.meta.version_index, changed))
+
+    shop.deploy(release("2"))
+
+    assert [revision.defaults for revision in list_revisions(shop.view, "shop")] == ["0.5.0"] * 3
 
 
 def test_defaults_that_a_manager_cannot_decode_are_refused(monkeypatch):
