@@ -236,6 +236,45 @@ _THIRD: Sequence[Step] = (
     Step(("operations.md", 2), varying=_NUMBERS),
 )
 
+_SHORT_DIGESTS = r"(?<=@sha256:)[0-9a-f]{12}"
+# The guides for deploys, rollouts, secrets and jobs.
+_FOURTH: Sequence[Step] = (
+    Step(("deploy-a-stack.md", 5), {"replicas: 3": "replicas: 1"}, file="blog.yml"),
+    Step("echo key > api-key.txt"),
+    Step(("deploy-a-stack.md", 6), output="last line"),
+    Step(("deploy-a-stack.md", 8), varying=_SHORT_DIGESTS),
+    Step(("deploy-a-stack.md", 10), output="last line"),
+    Step(("roll-back.md", 1), lines=slice(0, 2), varying=_SHORT_DIGESTS),
+    Step(("roll-back.md", 1), lines=slice(2, 3), output="last line"),
+    Step("docker service ls --format '{{.Name}} {{.Image}}'\nskep stack status -q blog"),
+    REMOVE_SERVICES,
+    _FOUR_REVISIONS,
+    Step(("roll-back.md", 5)),
+    _SHOW_IMAGE,
+    REMOVE_SERVICES,
+    Step(("canary.md", 1), {"10:5m": "10:1s", "--replicas 4": "--replicas 2"}, output="none"),
+    Step("update_state web\nskep rollout status --format '{{.State}} {{.Step}} {{.Share}}' web"),
+    Step(("canary.md", 3), output="none"),
+    Step(("canary.md", 4), varying=_NEXT_STATE),
+    REMOVE_SERVICES,
+    Step(("use-secrets.md", 2), {"sleep 1000": "sleep 1000\n    init: true"}, file="env.yml"),
+    Step("""
+        printf '%s\\n' 'PASSWORD="s3cret"' "TOKEN='ab\\$cd'" > production.env
+        skep stack deploy --quiet -c env.yml env
+        skep exec env_app env | grep -E '^(PASSWORD|TOKEN)=' | sort
+    """),
+    REMOVE_SERVICES,
+    _use_secrets("web"),
+    Step(("use-secrets.md", 3), lines=slice(0, 1)),
+    Step(("use-secrets.md", 3), lines=slice(1, 3), output="last line"),
+    Step(("use-secrets.md", 5), lines=slice(0, 1), output="last line"),
+    Step(("use-secrets.md", 5), lines=slice(1, 3), varying=r"\b[0-9a-z]{12}\b|host\d"),
+    Step("skep exec web cat /run/secrets/password /settings"),
+    REMOVE_SERVICES,
+    Step(("run-jobs.md", 1)),
+    Step(("run-jobs.md", 5)),
+)
+
 
 @dataclass(frozen=True)
 class Chapter:
@@ -268,6 +307,7 @@ CHAPTERS: Mapping[str, Chapter] = {
     "0.3.0-objects": Chapter("0.3.0", objects.STEPS, heartbeat="15s"),
     "0.3.0-remote": Chapter("0.3.0", remote.STEPS, has_tls=True, has_registry=True),
     "0.3.0-setup": Chapter("0.3.0", setup.STEPS, has_registry=True, ends_anew=True),
+    "0.4.0": Chapter("0.4.0", _FOURTH),
 }
 
 _NO_COMMANDS = "a drawing, output or settings"
@@ -317,4 +357,7 @@ LEFT_OUT: Mapping[str, Mapping[str, Sequence[str | BlockKey]]] = {
         "needs GPUs": (("privileges.md", 5),),
     },
 }  # fmt: skip
-"""By reason, the blocks that no step runs. A page stands for all of its other blocks."""
+"""By reason, the blocks that no step runs. A page stands for all of its other blocks.
+
+Release 0.4.0 has no entry: its chapter runs only a part of its guides.
+"""

@@ -49,7 +49,7 @@ def test_examples_give_the_results_of_their_release(name: str, tmp_path: Path) -
     release = cache_release(version)
     with start_cluster(release, chapter) as hosts:
         upgrade(hosts)
-        kept_level = "0.3.0" if version == "0.3.0" else "0.2.0"
+        kept_level = "0.2.0" if version == "0.1.0" else version
         assert hosts[0].skep("compatibility", "show", "-q").strip() == kept_level
 
         transcript = run_steps(hosts, release, chapter.steps, write_command(ROOT, tmp_path / "bin"))

@@ -97,6 +97,7 @@ CREATE = "docker service create -d --no-resolve-image"
 def read_blocks(release: Path) -> dict[BlockKey, str]:
     """Return the blocks of a release's manual, except those that it marks as output or not run."""
     pages = [release / "README.md", *sorted(release.glob("docs/*.md"))]
+    pages += sorted(release.glob("docs/guides/*.md"))
     return {
         (page.name, number): textwrap.dedent(text)
         for page in pages
