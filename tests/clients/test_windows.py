@@ -80,18 +80,19 @@ def test_output_is_utf_8_with_the_line_ends_of_unix(windows: Windows) -> None:
     assert windows.skep("service", "ls", "--format={{.Name}}") == b"shop_web\nshop_worker\n"
 
 
-@pytest.mark.parametrize(
-    "line",
-    [
+def test_reading_commands_succeed(windows: Windows) -> None:
+    lines = [
         "access show", "audit", "auth whoami", "claim ls", "cluster status", "config ls",
-        "gateway status", "image ls", "node ls", "secret ls",
-        "service history shop_web", "service logs shop_web", "stack history shop",
-        "stack logs shop", "stack plan --resolve-image never", "stack ps shop",
-        "stack status shop", "status", "version", "volume ls",
-    ],
-)  # fmt: skip
-def test_reading_command_succeeds(windows: Windows, line: str) -> None:
-    assert windows.skep(*line.split())
+        "gateway status", "image ls", "node ls", "secret ls", "service history shop_web",
+        "service logs shop_web", "stack history shop", "stack logs shop",
+        "stack plan --resolve-image never", "stack ps shop", "stack status shop", "status",
+        "version", "volume ls",
+    ]  # fmt: skip
+    # In one process, since Wine takes seconds to start each.
+    code = "import sys; from skep.client.main import main\n"
+    code += "print('failed:', [line for line in sys.argv[1:] if main(line.split())])"
+
+    assert windows.python("-", *lines, stdin=code.encode()).endswith(b"failed: []\n")
 
 
 def test_run_passes_binary_streams_and_the_exit_code(windows: Windows) -> None:
@@ -153,7 +154,8 @@ def test_built_canary_is_promoted_and_rolled_back(windows: Windows) -> None:
     (source / "Dockerfile").write_bytes(f"FROM {IMAGE}\r\nCOPY . /srv\r\n".encode())
     (source / "compose.yaml").write_text(
         "services: {api: {build: ., command: /srv/bin/start, deploy: {replicas: 2, labels: "
-        "{skep.rollout.strategy: canary, skep.rollout.steps: '50:pause,100'}}}}"
+        "{skep.rollout.strategy: canary, skep.rollout.steps: '50:pause,100', "
+        "skep.rollout.bake: 1s}}}}"
     )
     deploy = (*DEPLOY, "-c", "api\\compose.yaml")
     list_files = ("exec", "api_api", "ls", "/srv/bin")

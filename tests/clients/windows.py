@@ -35,6 +35,7 @@ class Windows:
             "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
             "LANG": "C.UTF-8",
             "WINEPREFIX": str(self.prefix),
+            "TMPDIR": str(self.prefix),  # for the socket of Wine's server
             "WINEDEBUG": "-all",
             "WINEDLLOVERRIDES": "mscoree,mshtml=",  # otherwise Wine downloads Mono and Gecko
             "WINEPATH": f"Z:{_PYTHON_DIR}/Library/bin;C:\\bin",  # the first has openssl

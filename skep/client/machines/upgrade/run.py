@@ -216,7 +216,7 @@ class Upgrade:
 def _install_extras(host: Host) -> None:
     """Install WireGuard's programs. Skep runs without them, so a failure only gets a warning."""
     if names := host.survey.extras:
-        print_step(get_name(host.node), f"installing {', '.join(names)}")
+        print_step(get_name(host.node), f"adding {', '.join(names)}")
         try:
             steps.install_extras(host.machine, names)
         except SkepError as error:
