@@ -12,6 +12,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 from tests.support.examples import IS_LONG, scaled
+from tests.support.source_packages import import_source
 
 pytest_plugins = [
     f"tests.suite.{name}"
@@ -68,6 +69,16 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.get_closest_marker("soak") and not os.environ.get("SKEP_SOAK"):
             item.add_marker(pytest.mark.skip(reason="takes minutes: make test-soak"))
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Import the whole source before the first property test.
+
+    Hypothesis draws constants from the imported modules. The examples would otherwise depend on the
+    tests that a worker has run before.
+    """
+    if any(item.get_closest_marker("hypothesis") for item in session.items):
+        import_source()
 
 
 @pytest.hookimpl(wrapper=True)
