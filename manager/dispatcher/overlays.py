@@ -312,6 +312,9 @@ class OverlayLoop:
     def _enqueue_services(self, services: Iterable[Service]) -> None:
         for service in services:
             self._enqueue(find_dirty_for_service(service, self._ingress_id))
+            # Old tasks may still serve on a network that the service has left.
+            network_ids = self._networks.list_service_networks(service.id)
+            self._enqueue({id_: DirtySet(services={service.id}) for id_ in network_ids})
 
     def _ensure_next_round(self) -> _Round:
         """Return the next round, which collects new changes; create it if necessary."""

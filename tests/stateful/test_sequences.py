@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from manager.rollouts.core.machine import RolloutCommand
+from tests.stateful.gateway import routes_of
 from tests.stateful.machine import ClusterMachine
 
 
@@ -142,5 +143,20 @@ def test_rotation_does_not_supersede_a_hotfix_that_pulls_its_images() -> None:
 
         states = [revision.state for revision in state.cluster.view.stack_revisions]
         assert states == ["deployed", "superseded", "deployed"]
+    finally:
+        state.teardown()
+
+
+def test_route_goes_from_a_network_where_only_old_tasks_remain() -> None:
+    state = ClusterMachine()
+    try:
+        state.deploy("canary", "reload-auto-rollback", host="shop.test")
+        state.remove_service(0, pause_s=8)
+        state.set_route(0, host="shop.test", pause_s=8)
+        state.add_or_drop_reference(0, name="front", pause_s=0)
+
+        state.set_route(0, host=None, pause_s=0)
+
+        assert [[*routes_of(agent)] for agent in state.cluster.agents.values()] == [[], [], []]
     finally:
         state.teardown()

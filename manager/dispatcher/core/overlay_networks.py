@@ -115,6 +115,10 @@ class OverlayNetworks:
         """Map the id of each of a node's networks to whether the node reads all node members."""
         return self._subscriptions.get(node_id, {})
 
+    def list_service_networks(self, service_id: str) -> list[str]:
+        """Return the ids of the networks whose feed has a service."""
+        return [id_ for id_, feeds in self.feeds.items() if service_id in feeds.tasks.services]
+
     def subscribe(self, node_id: str, view: View) -> None:
         """Subscribe a node to exactly the networks that the node or its tasks are attached to.
 
