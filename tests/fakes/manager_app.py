@@ -42,20 +42,26 @@ def create_test_app(
     leadership: FakeLeadership | None = None,
     leader: FakeLeader | None = None,
     access: AccessControl = ALLOW_ALL,
+    *,
+    shares_routes: bool = True,
 ) -> FastAPI:
-    """Return a manager's application; by default that of the leader."""
+    """Return a manager's application; by default that of the leader.
+
+    Shared routes ignore the application's `dependency_overrides`.
+    """
     app = create_manager_app(env, access, list_middleware(env.store, leadership, leader))
-    if not _SHARED_ROUTES:
-        _SHARED_ROUTES.extend(app.routes)
-    app.routes[:] = _SHARED_ROUTES
+    if shares_routes:
+        if not _SHARED_ROUTES:
+            _SHARED_ROUTES.extend(app.routes)
+        app.routes[:] = _SHARED_ROUTES
     return app
 
 
 class ManagerApp:
     """Sends requests to the routes of a manager that is the leader."""
 
-    def __init__(self, cluster: SmallCluster) -> None:
-        self.app = create_test_app(cluster.env)
+    def __init__(self, cluster: SmallCluster, *, shares_routes: bool = True) -> None:
+        self.app = create_test_app(cluster.env, shares_routes=shares_routes)
 
     async def request(
         self, method: str, target: str, content: Any = None, **headers: str

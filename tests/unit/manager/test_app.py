@@ -17,7 +17,7 @@ from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 async def test_dependency_can_be_overridden() -> None:
     async with small_cluster() as cluster, small_cluster(workers=2) as other:
-        api = ManagerApp(cluster)
+        api = ManagerApp(cluster, shares_routes=False)
         api.app.dependency_overrides[get_cluster_env] = lambda: replace(
             cluster.env, store=other.store
         )
@@ -27,7 +27,7 @@ async def test_dependency_can_be_overridden() -> None:
 
 async def test_dependency_of_a_direct_route_can_be_overridden() -> None:
     async with small_cluster() as cluster, small_cluster() as other:
-        api = ManagerApp(cluster)
+        api = ManagerApp(cluster, shares_routes=False)
         spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
         api.app.dependency_overrides[get_cluster_env] = lambda: other.env
 
@@ -38,7 +38,7 @@ async def test_dependency_of_a_direct_route_can_be_overridden() -> None:
 
 async def test_added_middleware_sees_a_response_on_the_socket(tmp_path) -> None:
     async with small_cluster() as cluster:
-        app = ManagerApp(cluster).app
+        app = ManagerApp(cluster, shares_routes=False).app
         app.add_middleware(GZipMiddleware, minimum_size=1)
         async with serve(app, tmp_path / "api.sock") as client:
             reply = await client.request("GET", "/nodes/m1", headers="Accept-Encoding: gzip\r\n")
@@ -48,7 +48,7 @@ async def test_added_middleware_sees_a_response_on_the_socket(tmp_path) -> None:
 
 async def test_added_exception_handler_renders_its_error() -> None:
     async with small_cluster() as cluster:
-        api = ManagerApp(cluster)
+        api = ManagerApp(cluster, shares_routes=False)
 
         @api.app.get("/divide")
         async def divide(by: int) -> float:
@@ -90,7 +90,7 @@ async def test_lifespan_starts_and_ends() -> None:
 )
 async def test_errors_of_fastapi_have_dockers_form(method, target, status, message) -> None:
     async with small_cluster() as cluster:
-        api = ManagerApp(cluster)
+        api = ManagerApp(cluster, shares_routes=False)
 
         @api.app.get("/teapot")
         async def brew(cups: int) -> None:
