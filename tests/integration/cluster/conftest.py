@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -58,7 +59,8 @@ def swarm(request: pytest.FixtureRequest, shared_swarm: SharedSwarm) -> Iterator
     failures = request.session.testsfailed
     yield shared_swarm.acquire(read_shape(request.module))
     if request.node.stash.get(HAS_SUCCESSOR, False) and request.session.testsfailed == failures:
-        shared_swarm.release()
+        if reason := shared_swarm.release():
+            warnings.warn(f"The next file needs a new swarm, because of {reason}.", stacklevel=1)
     else:
         shared_swarm.close()
 

@@ -10,8 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from skep.api.errors import SkepError
-from skep.api.types.cluster_images import is_retention_tag
-from tests.integration.cluster.access import add_tls_ports
+from tests.integration.cluster.access import add_tls_ports, call_as_root
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox, remove_services
@@ -43,8 +42,8 @@ class SharedSwarm:
         self._stack = ExitStack()
         self._hosts: Cluster = []
         self._shape: SwarmShape | None = None
-        self._new_settings: list[Any] = []
-        self._new_objects: list[Any] = []
+        self._new_settings: dict[str, Any] = {}
+        self._new_objects: dict[str, Any] = {}
 
     def acquire(self, shape: SwarmShape) -> Cluster:
         """Return the kept swarm if it has this shape, or else start one."""
@@ -61,21 +60,25 @@ class SharedSwarm:
             self._new_objects = _list_objects(self._hosts)
         return list(self._hosts)
 
-    def release(self) -> None:
-        """Clean the swarm for the next file, or destroy it if a change cannot be undone."""
+    def release(self) -> str:
+        """Clean the swarm for the next file. If that fails, destroy it and return the reason."""
         try:
-            is_clean = _read_settings(self._hosts) == self._new_settings and self._clean()
-        except (AssertionError, OSError, SkepError, subprocess.TimeoutExpired):
-            is_clean = False  # tests may leave nodes stopped, removed or cut off
-        if not is_clean:
+            reason = _name_changes(self._new_settings, _read_settings(self._hosts))
+            if not reason:
+                self._clean()
+                reason = _name_changes(self._new_objects, _list_objects(self._hosts))
+        except (AssertionError, OSError, SkepError, subprocess.TimeoutExpired) as error:
+            reason = repr(error)  # tests may leave nodes stopped, removed or cut off
+        if reason:
             self.close()
+        return reason
 
     def close(self) -> None:
         """Destroy the swarm."""
         self._hosts, self._shape = [], None
         self._stack.close()
 
-    def _clean(self) -> bool:
+    def _clean(self) -> None:
         manager = self._hosts[0]
         for host in self._hosts:
             shutil.rmtree(host.root / "cli", ignore_errors=True)
@@ -88,12 +91,27 @@ class SharedSwarm:
             if ids := manager.docker(kind, "ls", "-q").stdout.split():
                 manager.docker(kind, "rm", *ids)
         for host in self._hosts:
-            host.remove_volumes()
+            # A prune would spare the volumes that had a claim.
+            if names := [volume["Name"] for volume in host.get("/volumes")["Volumes"] or ()]:
+                host.docker("volume", "rm", "--force", *names)
         wait_until(self._prune_networks, "the networks to be free", 10)
-        wait_until(
-            lambda: not any(map(_has_retention_tag, self._hosts)), "images to be released", 10
-        )
-        return _list_objects(self._hosts) == self._new_objects
+        for host in self._hosts:
+            self._remove_new_images(host)
+        self._reset_nodes()
+
+    def _remove_new_images(self, host: Host) -> None:
+        old = self._new_objects[f"{host.hostname}'s images"]
+        if new := _list_images(host) - old:
+            host.docker("builder", "prune", "--all", "--force")
+            # An image goes with its last name, so its ID may be gone by its turn.
+            host.docker("rmi", "--force", *sorted(new, key=_is_image_id), check=False)
+
+    def _reset_nodes(self) -> None:
+        manager = self._hosts[0]
+        for node in manager.get("/nodes"):
+            if node["Spec"] != (spec := self._new_objects["nodes' specs"][node["ID"]]):
+                target = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"
+                call_as_root(manager, "POST", target, spec)
 
     def _prune_networks(self) -> bool:
         for host in self._hosts:
@@ -102,48 +120,48 @@ class SharedSwarm:
         return all(len(_list_networks(host)) == 4 for host in self._hosts)
 
 
-def _read_settings(hosts: Cluster) -> list[Any]:
+def _name_changes(old: dict[str, Any], new: dict[str, Any]) -> str:
+    return ", ".join(name for name in old if new[name] != old[name])
+
+
+def _read_settings(hosts: Cluster) -> dict[str, Any]:
     """Return everything that cleaning does not undo."""
     manager = hosts[0]
-    nodes = sorted(manager.get("/nodes"), key=lambda node: node["ID"])
-    return [
-        manager.get("/swarm")["Spec"],
-        [(node["ID"], node["Spec"], node["Status"]["State"]) for node in nodes],
-        [node.get("ManagerStatus") for node in nodes],
-        manager.get("/networks/ingress")["Id"],
-        [_get_or_error(manager, path) for path in ("/cluster/access", "/cluster/trust")],
-        _get_or_error(manager, "/cluster/access/users"),
-        [_read_host_settings(host) for host in hosts],
-    ]
+    paths = ("/cluster/access", "/cluster/access/users", "/cluster/trust")
+    return {
+        "the swarm's spec": manager.get("/swarm")["Spec"],
+        "nodes' states and roles": {
+            node["ID"]: (node["Status"]["State"], node["Spec"]["Role"], node.get("ManagerStatus"))
+            for node in manager.get("/nodes")
+        },
+        "ingress": manager.get("/networks/ingress")["Id"],
+        **{path: _get_or_error(manager, path) for path in paths},
+        "daemons' flags": [host.command for host in hosts],
+        "daemon.json": [(host.root / "daemon.json").read_text() for host in hosts],
+        "plugins": [host.get("/plugins") for host in hosts],
+    }
 
 
-def _read_host_settings(host: Host) -> list[Any]:
-    return [
-        host.command,
-        (host.root / "daemon.json").read_text(),
-        host.get("/plugins"),
-        sorted(
-            (image["Id"], [name for name in image["RepoTags"] if not _is_retention_name(name)])
-            for image in host.get("/images/json")
-        ),
-    ]
-
-
-def _is_retention_name(name: str) -> bool:
-    return is_retention_tag(name.rpartition(":")[2])
-
-
-def _has_retention_tag(host: Host) -> bool:
+def _list_images(host: Host) -> set[str]:
+    """Return the IDs and names of a host's images."""
     images = host.get("/images/json")
-    return any(_is_retention_name(name) for image in images for name in image["RepoTags"])
+    return {name for image in images for name in (image["Id"], *image["RepoTags"])}
 
 
-def _list_objects(hosts: Cluster) -> list[Any]:
-    return [
-        *(hosts[0].get(path) for path in _CLUSTER_LISTS),
-        *(host.get("/volumes")["Volumes"] for host in hosts),
-        *(_list_links(host) for host in hosts),
-    ]
+def _is_image_id(name: str) -> bool:
+    return name.startswith("sha256:")
+
+
+def _list_objects(hosts: Cluster) -> dict[str, Any]:
+    """Return everything that cleaning must make equal to a new swarm's."""
+    manager = hosts[0]
+    return {
+        **{path: manager.get(path) for path in _CLUSTER_LISTS},
+        **{f"{host.hostname}'s images": _list_images(host) for host in hosts},
+        "nodes' specs": {node["ID"]: node["Spec"] for node in manager.get("/nodes")},
+        "volumes": [host.get("/volumes")["Volumes"] for host in hosts],
+        "links": [_list_links(host) for host in hosts],
+    }
 
 
 def _list_networks(host: Host) -> set[str]:
