@@ -101,7 +101,10 @@ class UpgradableHost(Host):
     @property
     def daemon(self) -> list[str]:
         """The daemon's command line."""
-        return ["env", "-C", str(self.program or _REPOSITORY), *super().daemon]
+        directory = self.program or _REPOSITORY
+        # In any other directory, Python would silently run this checkout.
+        assert (directory / "agent").is_dir(), f"{directory} has no release"
+        return ["env", "-C", str(directory), *super().daemon]
 
     def change_release(self, program: Path | None) -> None:
         """Stop the daemon gracefully, and start it from another release."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import os
-from pathlib import Path
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
@@ -114,7 +113,7 @@ def test_election_tick_keeps_the_leader_through_an_outage_also_after_a_restart(
     assert (read_term(restarted), count("raft.role")) == (term, roles)
 
 
-def test_older_follower_takes_large_writes_and_holds_back_the_ticks(tmp_path: Path) -> None:
+def test_older_follower_takes_large_writes_and_holds_back_the_ticks() -> None:
     with hosts_on_a_lan(2, UpgradableHost) as hosts:
         first, second = hosts
         first.program = second.program = cache_release("0.3.0")
@@ -122,7 +121,7 @@ def test_older_follower_takes_large_writes_and_holds_back_the_ticks(tmp_path: Pa
         second.change_release(None)
         wait_for_managers(second, 2)
         if leader_of(hosts) is first:
-            first.change_release(tmp_path)  # it hands leadership over
+            first.change_release(first.program)  # it hands leadership over
             wait_for_managers(second, 2)
         assert leader_of(hosts) is second
         term = read_term(second)
