@@ -433,6 +433,7 @@ async def test_steps_run_with_crun(tmp_path: Path) -> None:
     wrapper = tmp_path / "crun"
     wrapper.write_text(
         "#!/bin/sh\nexec unshare --mount sh -c 'umount /sys/fs/cgroup/unified 2>/dev/null;"
+        f" export XDG_RUNTIME_DIR={tmp_path}/run;"  # `crun --version` would create /run/crun
         ' exec crun --cgroup-manager=disabled "$@"\' crun "$@"\n'
     )
     wrapper.chmod(0o755)
