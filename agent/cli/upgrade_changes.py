@@ -12,13 +12,9 @@ from msgspec import Struct
 from agent.core.upgrade import UpgradeFinding
 from manager.orchestrator.core.overlap import explain_stop_first
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
-from skep.api import compatibility as changes
-from skep.api.compatibility import (
-    CHANGES,
-    NEWEST_LEVEL,
-    BehaviorChange,
-    CompatibilityLevel,
-)
+from skep.api import behavior_changes as changes
+from skep.api.behavior_changes import CHANGES, BehaviorChange
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.labels.check import check_names
 from skep.api.labels.row import LabelScope
 from skep.api.labels.stop_delay import get_stop_delay_ns

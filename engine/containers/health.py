@@ -27,7 +27,7 @@ from engine.core.containers.health import (
 )
 from engine.core.containers.secret_env import mask_values
 from engine.ports.runtime import MonitoredProcess, MonitorStream
-from skep.api.compatibility import EARLY_PROBES
+from skep.api.behavior_changes import EARLY_PROBES
 from skep.api.errors import SkepError
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest

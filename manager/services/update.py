@@ -77,6 +77,7 @@ from manager.state.versions import effective_version
 from manager.trust.admission import ImageChange
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.behavior_changes import SAFE_UPDATES
 from skep.api.cluster_errors import (
     ModeChange,
     NoPreviousSpec,
@@ -84,7 +85,6 @@ from skep.api.cluster_errors import (
     ServiceRename,
     StaleVersion,
 )
-from skep.api.compatibility import SAFE_UPDATES
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.labels.tasks import has_same_tasks

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from reference.markdown import format_table
-from skep.api.compatibility import CHANGES, BehaviorChange, CompatibilityLevel
+from skep.api.behavior_changes import CHANGES, BehaviorChange
+from skep.api.compatibility import CompatibilityLevel
 
-_NOTICE = "<!-- From here on, written by `make reference` from skep/api/compatibility.py. -->"
+_NOTICE = "<!-- From here on, written by `make reference` from skep/api/behavior_changes.py. -->"
 
 
 def update_page(page: str) -> str:

@@ -7,7 +7,8 @@ from typing import Any
 
 import msgspec
 
-from skep.api.compatibility import PRUNE_EXCLUSIONS, CompatibilityLevel
+from skep.api.behavior_changes import PRUNE_EXCLUSIONS
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument
 
 _TRUE_VALUES = frozenset({"1", "true", "True"})

@@ -6,7 +6,8 @@ import argparse
 import os
 import sys
 
-from skep.api.compatibility import DOCKER_CONTEXT, NEWEST_LEVEL, CompatibilityLevel
+from skep.api.behavior_changes import DOCKER_CONTEXT
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.errors import SkepError
 from skep.client.command_table import import_node_module

@@ -106,7 +106,7 @@ def _is_journal() -> bool:
 
 
 _render_plain = structlog.dev.ConsoleRenderer(
-    colors=False, pad_event=0, exception_formatter=structlog.dev.plain_traceback
+    colors=False, pad_event_to=0, exception_formatter=structlog.dev.plain_traceback
 )
 
 

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.compatibility import CHANGES, NEWEST_LEVEL
+from skep.api.behavior_changes import CHANGES
+from skep.api.compatibility import NEWEST_LEVEL
 from tests.integration.cluster.releases import cache_release
 from tests.integration.node.registry import BINARY as REGISTRY
 from tests.manual import shell

@@ -7,11 +7,8 @@ from __future__ import annotations
 
 from engine.core.containers import restart
 from engine.core.logs.log_options import check_log_config
-from skep.api.compatibility import (
-    ADDRESSES_WITHOUT_NETWORK,
-    EXPOSED_PORTS_OF_JOINED_NETWORK,
-    CompatibilityLevel,
-)
+from skep.api.behavior_changes import ADDRESSES_WITHOUT_NETWORK, EXPOSED_PORTS_OF_JOINED_NETWORK
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument
 from skep.api.signals import parse_signal
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig

@@ -37,8 +37,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from manager.state.queries.stacks import has_stack_default, list_services
+from skep.api.behavior_changes import SAFE_UPDATES
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.compatibility import SAFE_UPDATES
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy

@@ -10,8 +10,9 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
+from skep.api.behavior_changes import MISTYPED_LABELS
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.compatibility import MISTYPED_LABELS, NEWEST_LEVEL, CompatibilityLevel
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
 from skep.api.labels.registry import GROUPS, LABELS, find_label, guess_labels
 from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Prerequisite

@@ -6,7 +6,8 @@ from enum import StrEnum
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from skep.api.compatibility import BehaviorChange, CompatibilityLevel
+from skep.api.behavior_changes import BehaviorChange
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest

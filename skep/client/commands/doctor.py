@@ -12,7 +12,7 @@ from typing import ParamSpec
 
 from msgspec import Struct
 
-from skep.api.compatibility import DOCTOR_EXPIRY
+from skep.api.behavior_changes import DOCTOR_EXPIRY
 from skep.api.errors import SkepError
 from skep.api.types.gateway import GatewayStatus
 from skep.api.types.overview import Finding, FindingLevel, Overview

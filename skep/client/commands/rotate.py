@@ -14,7 +14,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from skep.api.compatibility import ROTATION_GATES, ROTATION_WAITS
+from skep.api.behavior_changes import ROTATION_GATES, ROTATION_WAITS
 from skep.api.errors import InvalidArgument
 from skep.api.types.contents import (
     ContentVersion,

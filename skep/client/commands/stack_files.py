@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from skep.api.compatibility import VOLUME_HOMES
+from skep.api.behavior_changes import VOLUME_HOMES
 from skep.api.errors import SkepError
 from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
 from skep.client.command import Command

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.compatibility import FINDING_DETAILS
+from skep.api.behavior_changes import FINDING_DETAILS
 from skep.api.errors import SkepError
 from skep.api.swarm_errors import ManagerRequired
 from skep.api.types.overview import MANAGER_SILENT, MAX_NAMED_FINDINGS, Finding, Overview

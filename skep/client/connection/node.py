@@ -7,9 +7,9 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
+from skep.api.behavior_changes import BehaviorChange
 from skep.api.compatibility import (
     NEWEST_LEVEL,
-    BehaviorChange,
     Compatibility,
     CompatibilityLevel,
     get_level_of_release,

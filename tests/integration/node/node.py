@@ -183,14 +183,10 @@ class Node:
 
     def remove_volumes(self) -> None:
         """Remove all unused volumes."""
-        query = "filters=%7B%22all%22%3A%5B%22true%22%5D%7D"
-        with socket.socket(socket.AF_UNIX) as client:
-            client.settimeout(60 * TIMEOUT_SCALE)
-            client.connect(str(self.socket))
-            head = f"POST /volumes/prune?{query} HTTP/1.1\r\nHost: x\r\n"
-            client.sendall(f"{head}Connection: close\r\nContent-Length: 0\r\n\r\n".encode())
-            response = b"".join(iter(lambda: client.recv(65536), b""))
-        assert b" 200 " in response.partition(b"\r\n")[0], response
+        query = {"filters": {"all": ["true"]}}
+        connect_socket(self.socket).call(
+            "POST", "/volumes/prune", query=query, timeout_s=60 * TIMEOUT_SCALE
+        )
 
     def destroy(self) -> None:
         """Remove the containers, stop the daemon, and delete all its resources."""

@@ -16,7 +16,7 @@ from manager.state.core.query import View
 from manager.state.objects.node import IssuanceState
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_disconnected, is_paused, is_unreachable, is_up
-from skep.api.compatibility import TWO_MANAGERS_ADVICE
+from skep.api.behavior_changes import TWO_MANAGERS_ADVICE
 from skep.api.raft_timing import (
     ELECTION_TICK_RANGE,
     ELECTION_TICK_S,

@@ -57,7 +57,7 @@ from manager.tasks.core.index import SlotCounts
 from manager.trust.core.findings import check_trust
 from manager.wireguard.core.findings import check_wireguard
 from manager.wireguard.core.reports import Observed
-from skep.api.compatibility import NEW_LEADER_WARNING, SUGGESTED_COMMANDS
+from skep.api.behavior_changes import NEW_LEADER_WARNING, SUGGESTED_COMMANDS
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.node_health import HealthReport

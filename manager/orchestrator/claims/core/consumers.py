@@ -25,7 +25,7 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from skep.api.anonymous_volumes import build_anonymous_volume_name
-from skep.api.compatibility import VOLUME_HOMES
+from skep.api.behavior_changes import VOLUME_HOMES
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL

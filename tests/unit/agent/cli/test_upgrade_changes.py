@@ -6,8 +6,9 @@ import msgspec
 import pytest
 
 from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
-from skep.api import compatibility as table
-from skep.api.compatibility import CHANGES, CompatibilityLevel
+from skep.api import behavior_changes as table
+from skep.api.behavior_changes import CHANGES
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.services import Service
 from skep.client.machines.upgrade.core.survey import merge_reports
 
@@ -72,13 +73,13 @@ def test_node_outside_a_swarm_gets_only_its_own_changes() -> None:
 
 
 def test_newest_level_has_no_changes_to_name() -> None:
-    assert report(level=table.NEWEST_LEVEL, services=[]) == ""
+    assert report(level=NEWEST_LEVEL, services=[]) == ""
 
 
 def test_upgrade_from_the_third_release_names_each_correction() -> None:
     job = service("backup", Labels={"skep.schedule": "0 3 * * *"})
 
-    text = report(level=table.NEWEST_LEVEL, running=CompatibilityLevel.V0_3, services=[job])
+    text = report(level=NEWEST_LEVEL, running=CompatibilityLevel.V0_3, services=[job])
 
     corrections = [c for c in CHANGES if not c.is_gated and c.level is not CompatibilityLevel.V0_3]
     assert [change for change in corrections if change.after not in text] == []
@@ -94,7 +95,7 @@ def test_upgrade_from_the_fourth_release_names_only_later_corrections() -> None:
 
 
 def test_downgrade_names_no_level_that_its_release_lacks() -> None:
-    text = report(level=OLD, running=table.NEWEST_LEVEL, target=CompatibilityLevel.V0_4)
+    text = report(level=OLD, running=NEWEST_LEVEL, target=CompatibilityLevel.V0_4)
 
     assert "`skep compatibility set 0.4.0`" in text
     assert "apply with the upgrade" not in text

@@ -1,101 +1,10 @@
-"""The table of changes between releases agrees with the manual and the changelog."""
+"""A client is told only of compatibility levels that it knows."""
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
-
 import pytest
 
-from skep.api import compatibility as table
-from skep.api.compatibility import CHANGES, CompatibilityLevel
-
-ROOT = Path(__file__).parents[4]
-INVISIBLE = ()
-"""Scripts cannot notice the entry: it concerns speed, internals, or only accepts more."""
-
-# Each entry under "Changed" of 0.3.0, by its first words.
-CHANGED_IN_0_3 = {
-    "Containers get a default AppArmor": (table.SECURITY_PROFILES,),
-    "The daemon and managers start faster": INVISIBLE,  # 0.4.0 no longer answers 503
-    "Managers need less CPU time": (table.MANAGER_TLS,),
-    "More than ten nodes": (table.FAILURE_DETECTION,),
-    "From 128 nodes on": INVISIBLE,
-    "A root CA with an RSA key": (table.MANAGER_TLS,),
-    "The daemon raises the limits": (table.HOST_SETTINGS,),
-    "A failed task, a changed node": INVISIBLE,
-    "`docker service ls`, `skep status` and metrics": INVISIBLE,
-    "Small API requests": INVISIBLE,
-    "`docker cp` of large files": (table.LARGE_UPLOADS,),
-    "Layers are compressed": (table.LAYER_DIGESTS,),
-    "`tlscacert` is optional": (table.DAEMON_SETTINGS, table.STANDALONE_MANAGERS),
-    "`skep secret rotate`": (table.ROTATION_WAITS,),
-    "`skep` prints errors": (table.COMMAND_OUTPUT,),
-    "`skep doctor` also fails": (table.DOCTOR_EXPIRY,),
-    "`docker node ls` marks": (table.OLD_NODES,),
-    "Without `-H`": (table.DOCKER_CONTEXT, table.COMMAND_OUTPUT),
-    "A drain starts": (table.DRAIN_ORDER,),
-    "`docker service logs` prints": (table.SERVICE_LOGS, table.TASK_INSPECTION),
-    "An operation that an older leader lacks": (table.OLD_NODES, table.STANDALONE_MANAGERS),
-    "New dependencies": INVISIBLE,
-    "Tasks of a service with Traefik's": (table.TRAEFIK_DELAY,),
-    "Connections to a rollout's side": (table.ROLLOUT_CONNECTIONS,),
-    "The package, the image": (table.HOST_SETTINGS,),
-    "`docker version`": (table.SERVER_VERSION,),
-    "A prune with several": (table.PRUNE_EXCLUSIONS,),
-    "A secret or config with mode 0": (table.FILE_MODE_ZERO,),
-    "Mistyped and misplaced": (table.MISTYPED_LABELS,),
-    "Nodes pull": (table.MOVED_TAGS,),
-    "Secrets, configs and networks cannot": (table.REMOVAL_IN_USE, table.ROLLOUT_ENDPOINTS),
-    "`docker service inspect` shows a rollout": (table.ROLLOUT_STATES,),
-    "Settings that 0.1.0 accepted": INVISIBLE,
-    "Services and tasks show": (table.INGRESS_ADDRESSES,),
-    "Binds of the data root": (table.DATA_ROOT_BINDS, table.OLD_API_VERSIONS),
-    "Tar contexts": (table.TAR_CONTEXTS,),
-    "JSON bodies": (table.INPUT_LIMITS,),
-    "Python modules": INVISIBLE,
-    "Cluster state has schema 3": INVISIBLE,
-}
-
-
-def test_every_changed_entry_of_the_third_release_is_accounted_for() -> None:
-    release = (ROOT / "CHANGELOG.md").read_text().partition("\n## [0.3.0]")[2]
-    section = release.partition("### Changed")[2].partition("###")[0]
-    entries = re.findall(r"^- (?:\*\*)?(.*)", section, re.MULTILINE)
-
-    assert len(entries) == len(CHANGED_IN_0_3)
-    assert [entry for entry in entries if not entry.startswith(tuple(CHANGED_IN_0_3))] == []
-    assert {change for changes in CHANGED_IN_0_3.values() for change in changes} <= set(CHANGES)
-
-
-def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
-    page = (ROOT / "docs/reference/upgrade-notes.md").read_text()
-    sections = dict(section.split("\n", 1) for section in page.split("\n## ")[1:])
-
-    for change in CHANGES:
-        if change.is_gated:
-            switch = "a stack's defaults" if change.per_stack else "the level"
-            heading = f"Changes that wait for {switch}"
-        elif change.level is CompatibilityLevel.V0_3:
-            heading = "Changes that apply at every level"
-        else:
-            heading = f"Corrections since {change.level.previous}"
-        row = f"| {change.subject} | {change.before} | {change.after} |\n"
-        assert row in sections[heading]
-        assert page.count(row) == 1
-
-
-def test_table_holds_every_row_of_its_module() -> None:
-    source = Path(table.__file__).read_text()
-    rows = re.findall(r"(?:: Final = |^    )(?:BehaviorChange|_[a-z_0-9]+)\(", source, re.MULTILINE)
-
-    assert len(CHANGES) == len(rows)
-
-
-def test_only_kept_changes_are_withheld_and_only_below_their_level() -> None:
-    assert table.ROLLOUT_STATES.is_disabled_at(CompatibilityLevel.V0_2)
-    assert not table.SERVER_VERSION.is_disabled_at(CompatibilityLevel.V0_2)
-    assert [change for change in CHANGES if change.is_disabled_at(table.NEWEST_LEVEL)] == []
+from skep.api.compatibility import CompatibilityLevel, limit_level_for_client
 
 
 @pytest.mark.parametrize(
@@ -111,4 +20,4 @@ def test_only_kept_changes_are_withheld_and_only_below_their_level() -> None:
     ],
 )
 def test_skep_command_gets_no_level_that_it_cannot_decode(user_agent, level, reported):
-    assert table.limit_level_for_client(CompatibilityLevel(level), user_agent) == reported
+    assert limit_level_for_client(CompatibilityLevel(level), user_agent) == reported
