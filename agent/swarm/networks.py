@@ -33,7 +33,7 @@ from engine.overlay.state import describe_services
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from skep.api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
+from skep.api.errors import AmbiguousPrefix, Forbidden, NoSuchNetwork, Overloaded, SkepError
 from skep.api.filters import Filters, passes_label_filters
 from skep.api.http.principals import build_principal_headers
 from skep.api.ids import new_id, short_id
@@ -283,13 +283,19 @@ async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
 
 async def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
     """Return the local-scoped network with this name or id; None if there is none."""
+    # A swarm network's name, such as `db`, takes precedence over a prefix of local ids.
+    unrestricted_env = dataclasses.replace(env, principal=None)
     try:
         record = env.engine.store.unfiltered.get(ref)
     except NoSuchNetwork:
         return None
+    except AmbiguousPrefix:
+        if await _has_swarm_network(unrestricted_env, ref):
+            return None
+        raise
     is_prefix = ref not in {record.id, record.name}
-    if is_prefix and await _has_swarm_network(dataclasses.replace(env, principal=None), ref):
-        return None  # a name such as `db` takes precedence over an id prefix
+    if is_prefix and await _has_swarm_network(unrestricted_env, ref):
+        return None
     return record if record.scope == LOCAL else None
 
 

@@ -163,8 +163,24 @@ def test_network_that_no_node_could_create_is_refused(swarm, flags, reason):
     assert reason in result.stderr
 
 
+def check_name_precedes_local_ids(manager, name):
+    manager.docker("network", "create", "-d=bridge", "--scope=swarm", name)
+    assert manager.get(f"/networks/{name}")["Name"] == name
+    manager.docker("network", "rm", name)
+    assert name not in [network["Name"] for network in manager.get("/networks")]
+
+
 def test_name_of_swarm_network_precedes_id_prefix_of_local_network(swarm):
-    name = swarm[0].get("/networks/bridge")["Id"][:2]
-    swarm[0].docker("network", "create", "-d=bridge", "--scope=swarm", name)
-    assert swarm[0].get(f"/networks/{name}")["Name"] == name
-    swarm[0].docker("network", "rm", name)
+    check_name_precedes_local_ids(swarm[0], swarm[0].get("/networks/bridge")["Id"][:6])
+
+
+def test_name_of_swarm_network_precedes_id_prefix_of_several_local_networks(swarm):
+    ids = []
+    while len({id_[0] for id_ in ids}) == len(ids):
+        ids.append(swarm[0].docker("network", "create", "--config-only", f"n{len(ids)}").stdout)
+    prefix = ids[-1][0]
+
+    check_name_precedes_local_ids(swarm[0], prefix)
+
+    assert "multiple IDs" in swarm[0].docker("network", "rm", prefix, check=False).stderr
+    swarm[0].docker("network", "rm", *map(str.strip, ids))
