@@ -50,6 +50,7 @@ class SwitchedDirectory:
         mounts = [TaskFileMount(str(self._secrets_dir), target) for target in sorted(directories)]
         placeholder = self._root / "placeholder"
         placeholder.touch(0)
+        placeholder.chmod(0o111)  # the runtime checks the command before the links are mounted
         for path, file in files_by_path.items():
             if path.parts[0] == _EXTERNAL_DIR:
                 link = self._root / f"link.{len(mounts)}"

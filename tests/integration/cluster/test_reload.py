@@ -136,6 +136,19 @@ def test_reader_in_a_tight_loop_never_sees_a_certificate_with_the_wrong_key(
     assert list_task_ids(manager, "web") == [task["ID"]]
 
 
+def test_executable_config_can_be_the_command(swarm: Cluster, manager: Host) -> None:
+    script = b"#!/bin/sh\necho started; exec sleep 10000\n"
+    manager.docker("config", "create", "start", "-", stdin=script)
+    create_service(
+        manager, "script", SIGNAL, *QUICK, "--user=33",
+        "--config=source=start,target=/start.sh,mode=0755", "busybox", "/start.sh",
+    )  # fmt: skip
+
+    (task,) = wait_for_tasks(manager, "script", 1)
+
+    wait_until(lambda: read_log(swarm, task) == ["started"], "the script's output", _TIMEOUT_S)
+
+
 def test_bad_secret_stops_after_the_first_batch_and_the_rollback_gets_the_old_value(
     swarm: Cluster, manager: Host
 ) -> None:
