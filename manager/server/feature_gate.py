@@ -14,6 +14,7 @@ from manager.server.leader_proxy import READ_METHODS
 from manager.state.core.query import View
 from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
+from skep.api.compatibility import Compatibility
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.http.bodies import build_json_decoder, read_body, replay_body
 from skep.api.http.query import get_arguments
@@ -30,6 +31,7 @@ _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "configs": build_json_decoder(ConfigSpec),
 }
 _SWARM_DECODER: Final = build_json_decoder(SwarmSpec)
+_LEVEL_DECODER: Final = build_json_decoder(Compatibility)
 _VERSION_DECODER: Final = build_json_decoder(ContentVersion)
 _FIELDS_DECODER: Final = build_json_decoder(dict[str, Any])
 _DEPLOY_DECODER: Final = build_json_decoder(StackDeployRequest)
@@ -79,22 +81,23 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         return WriteRequest(
             path, _SWARM_DECODER(body), next((cluster.spec for cluster in view.clusters), None)
         )
+    if path == "/cluster/compatibility" and body:
+        return WriteRequest(path, level=_LEVEL_DECODER(body).Level)
     if _ROTATE_PATH.fullmatch(path) and body:
         return WriteRequest(path, lacks_data=_VERSION_DECODER(body).Data is None)
     query = get_arguments(request.scope)
     if "/revisions/" in path and (restore_secrets := query.text("restoreSecrets")):
         return WriteRequest(path, keeps_secrets=restore_secrets.lower() not in ("1", "t", "true"))
     if _STACK_PATH.fullmatch(path) and body:
-        fields = _FIELDS_DECODER(body) or {}
-        members = (
-            () if path.endswith("/rollback") else _list_writes(_DEPLOY_DECODER(body).Spec, view)
-        )
-        return WriteRequest(
-            path, stack_fields=frozenset(filter(fields.get, fields)), members=members
-        )
+        return _parse_stack_request(path, body, view)
+    return _parse_object_request(request, body, view)
+
+
+def _parse_object_request(request: Request, body: bytes, view: View) -> WriteRequest:
+    path: str = request.scope["path"]
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.
-    is_rollback = query.text("rollback") == "previous"
+    is_rollback = get_arguments(request.scope).text("rollback") == "previous"
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
         return WriteRequest(path, method=request.method)
     collection, ref = match.groups()
@@ -102,6 +105,16 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
     return WriteRequest(
         path, _DECODERS[collection](body), candidates[0].spec if len(candidates) == 1 else None
     )
+
+
+def _parse_stack_request(path: str, body: bytes, view: View) -> WriteRequest:
+    fields = _FIELDS_DECODER(body) or {}
+    names = frozenset(filter(fields.get, fields))
+    if path.endswith("/rollback"):
+        return WriteRequest(path, stack_fields=names)
+    deploy = _DEPLOY_DECODER(body)
+    members = _list_writes(deploy.Spec, view)
+    return WriteRequest(path, stack_fields=names, defaults=deploy.Defaults, members=members)
 
 
 def _list_writes(stack: StackSpec, view: View) -> tuple[WriteRequest, ...]:

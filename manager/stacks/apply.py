@@ -14,6 +14,7 @@ from manager.services.references import check_image_exists
 from manager.stacks.changeset import Changeset
 from manager.stacks.claims import check_new_services, prepare_volume_claims
 from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
+from manager.stacks.core.history import get_settings
 from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
@@ -60,7 +61,13 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         raise FeatureUnavailable(HOTFIXES)
     if running := find_replaced(changeset.tx, request):
         changeset.replaced = with_rotated_baseline(changeset.tx, running)
+    settings = get_settings(changeset.tx, changeset.stack)
     changeset.defaults = request.Defaults or changeset.defaults
+    if changeset.defaults is not settings.Defaults and not settings.IsNew:
+        changeset.warnings.append(
+            f"stack {changeset.stack} switches from the defaults {settings.Defaults} to "
+            f"{changeset.defaults}; a rollback does not switch it back"
+        )
     if changeset.defaults.includes(JOB_ATTEMPTS):
         request = replace(request, Spec=disable_gate_restarts(request.Spec))
     if stopped := prepare_volume_claims(changeset, request.Spec.Services, prunes=request.Prune):

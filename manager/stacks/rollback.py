@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -46,6 +47,11 @@ from skep.api.types.stacks import (
     StackDeployResponse,
     StackRollbackPlan,
     StackRollbackRequest,
+)
+
+_ONLY_SECRETS_WARNING: Final = (
+    "nothing was rolled back: revision {number} differs only in secrets, which keep their values. "
+    "Add --restore-secrets to restore them, or choose an earlier revision with --to"
 )
 
 
@@ -101,6 +107,9 @@ async def roll_back_stack(
         images.record(changeset)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
+        if response.IsUnchanged and target.snapshot.contents != baseline.contents:
+            warning = _ONLY_SECRETS_WARNING.format(number=target.number)
+            response = replace(response, Warnings=[*response.Warnings, warning])
         changes = reword_for_rollback(response.Changes, changeset.defaults)
         return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 

@@ -148,9 +148,10 @@ JOINS_BEHIND_NAT: Final = BehaviorChange(
     level=CompatibilityLevel.V0_4,
 )
 PINNED_LOCAL_IMAGES: Final = BehaviorChange(
-    "a service that `docker` creates or updates with an image that only nodes have",
+    "a service that `docker` or a stack's deploy writes with an image that only nodes have",
     "gets a warning, and each node runs its own image of that name",
-    "is pinned to the newest image of that name, which all nodes run",
+    "is pinned to the newest image of that name, which all nodes run. The first such deploy "
+    "replaces its tasks, even if its file has not changed",
     level=CompatibilityLevel.V0_4,
 )
 SUGGESTED_COMMANDS: Final = BehaviorChange(
@@ -726,6 +727,11 @@ HOST_PORT_DRAINS: Final = _corrected_in_0_5(
     "a stopping task with a host port or `skep.stop-delay`, and without an overlay network",
     "gets its stop signal at once",
     "gets it after its stop delay, and once its pending connections are accepted",
+)
+EQUAL_REVISIONS: Final = _corrected_in_0_5(
+    "a stack's rollback, if the previous revision equals the current one",
+    "changes nothing, and exits with 0",
+    "returns to the last revision that differs, or fails if there is none",
 )
 
 

@@ -101,15 +101,15 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
 
     A rollback counts as the revision that it restored, so a second rollback goes further back.
     With the 0.3.0 defaults, a second rollback undoes the first, as scripts for 0.3.0 expect.
+    A revision that equals the current one is left out, since a rollback would never get past it.
     """
-    if not deployed[-1].defaults.includes(SECOND_ROLLBACK):
-        return [*deployed[:-1]]
-    number = deployed[-1].number
-    for revision in reversed(deployed):
+    current = deployed[-1]
+    number = current.number
+    for revision in reversed(deployed) if current.defaults.includes(SECOND_ROLLBACK) else ():
         restored = revision.summary.removeprefix(ROLLBACK_SUMMARY)
         if revision.number == number and restored.isdecimal():
             number = int(restored)
-    return [revision for revision in deployed if revision.number < number]
+    return [r for r in deployed if r.number < number and r.snapshot != current.snapshot]
 
 
 def iter_removals(tx: Transaction, revision: StackRevision) -> Iterator[StackChange]:

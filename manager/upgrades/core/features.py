@@ -52,6 +52,8 @@ class WriteRequest(Struct, frozen=True):
     lacks_data: the request is a rotation without data; the secret's source supplies the new value.
     keeps_secrets: the request is a service rollback that keeps the current secrets.
     stack_fields: the fields that are set in a stack deploy, plan or rollback request.
+    level: the compatibility level that the request sets.
+    defaults: the stack defaults that a deploy or plan asks for.
     members: one nested request per service, secret and config in a stack deploy or plan.
     """
 
@@ -61,6 +63,8 @@ class WriteRequest(Struct, frozen=True):
     lacks_data: bool = False
     keeps_secrets: bool = False
     stack_fields: frozenset[str] = frozenset()
+    level: CompatibilityLevel | None = None
+    defaults: StackDefaults | None = None
     members: tuple[WriteRequest, ...] = ()
     method: str = "POST"
 
@@ -222,9 +226,14 @@ class FeatureUnavailable(Conflict):
 
 def check_stack_defaults(defaults: StackDefaults, schema: int) -> None:
     """Check that all managers can decode a stack's defaults. Errors: FeatureUnavailable."""
-    if schema < (required := _SCHEMA_BY_RELEASE[defaults]) and defaults is not StackDefaults.V0_3:
-        name = f"the stack defaults of {defaults}"
-        raise FeatureUnavailable(replace(STACK_DEFAULTS, name=name, schema=required))
+    if feature := _find_defaults_feature(defaults, schema):
+        raise FeatureUnavailable(feature)
+
+
+def _find_defaults_feature(defaults: StackDefaults, schema: int) -> Feature | None:
+    if schema >= (required := _SCHEMA_BY_RELEASE[defaults]) or defaults is StackDefaults.V0_3:
+        return None
+    return replace(STACK_DEFAULTS, name=f"the stack defaults of {defaults}", schema=required)
 
 
 def find_missing_feature(
@@ -234,6 +243,10 @@ def find_missing_feature(
     match = find_operation(request.method, request.path)
     if match is not None and (since := match[0].since) and ROUTE_FEATURES[since].schema > schema:
         return ROUTE_FEATURES[since]
+    if request.level and (level_feature := get_level_feature(request.level)).schema > schema:
+        return level_feature
+    if request.defaults and (defaults_feature := _find_defaults_feature(request.defaults, schema)):
+        return defaults_feature
     newer = [feature for feature in features if feature.schema > schema]
     for part in (request, *request.members):
         if feature := next((feature for feature in newer if _uses_feature(part, feature)), None):

@@ -31,7 +31,12 @@ from skep.api.types.stacks import (
 )
 from skep.client.command import Command, UsageError
 from skep.client.commands.stack import add_stack_argument
-from skep.client.commands.stack_files import add_file_arguments, fetch_settings, load_from_arguments
+from skep.client.commands.stack_files import (
+    add_file_arguments,
+    fetch_settings,
+    load_from_arguments,
+    parse_defaults,
+)
 from skep.client.commands.stack_format import (
     format_changes,
     format_phases,
@@ -95,7 +100,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--defaults",
-        type=StackDefaults,
+        type=parse_defaults,
         choices=[*StackDefaults],
         help="switch the stack to the defaults of this level (default: a new stack gets the "
         "cluster's compatibility level, and an existing stack keeps its own)",

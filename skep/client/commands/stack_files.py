@@ -51,6 +51,13 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
         )
 
 
+def parse_defaults(text: str) -> StackDefaults:
+    """Parse the value of `--defaults`."""
+    if text not in [*StackDefaults]:
+        raise argparse.ArgumentTypeError(f"{text!r} is not one of {', '.join(StackDefaults)}")
+    return StackDefaults(text)
+
+
 def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) -> StackSettings:
     """Return a stack's settings, with any --defaults override applied. Errors: SkepError."""
     try:
@@ -69,8 +76,9 @@ def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) 
     if settings.IsNew and not settings.Defaults.includes(VOLUME_HOMES) and requested is None:
         print_warning(
             f"the compatibility level is below 0.4.0, so the new stack {stack} gets the defaults "
-            "0.3.0, and its volumes get no home: once all managers are upgraded, deploy it with "
-            "--defaults 0.4.0, or see `skep compatibility show`"
+            "0.3.0: Docker's rules for `env_file`, and no home for new volumes. To avoid that, "
+            "create it with --defaults 0.4.0, which needs 0.4.0 or later on all managers, or see "
+            "`skep compatibility show`"
         )
     return msgspec.structs.replace(settings, Defaults=requested or settings.Defaults)
 
@@ -108,7 +116,7 @@ def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
     add_file_arguments(parser)
     parser.add_argument(
         "--defaults",
-        type=StackDefaults,
+        type=parse_defaults,
         choices=[*StackDefaults],
         default=StackDefaults.V0_3,
         help="apply the defaults of this level; a new stack gets the cluster's (default: 0.3.0)",

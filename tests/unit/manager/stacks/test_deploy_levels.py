@@ -9,12 +9,14 @@ from msgspec.structs import replace
 
 from manager.services.update import update_service
 from manager.stacks.core.history import get_settings
+from manager.stacks.rollback import roll_back_stack
 from manager.stacks.status import inspect_stack
 from manager.state.queries.stacks import list_revisions
 from manager.upgrades.core.features import FeatureUnavailable
+from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.stacks import StackDefaults, StackRollbackRequest
 from tests.fakes import small_cluster
 from tests.unit.manager.stacks.harness import Shop, service, stack
 
@@ -114,3 +116,47 @@ def test_defaults_that_a_manager_cannot_decode_are_refused(monkeypatch):
             shop.deploy(release("1"), Defaults=StackDefaults.V0_5)
 
         assert (list_revisions(shop.view, "shop"), shop.services) == ([], [])
+
+
+def test_plan_warns_of_a_switch_of_the_defaults_but_not_for_a_new_stack(shop):
+    assert shop.plan(release("1"), Defaults=StackDefaults.V0_4).Warnings == []
+    shop.deploy(release("1"), Defaults=StackDefaults.V0_4)
+
+    (warning,) = shop.plan(release("1"), Defaults=StackDefaults.V0_5).Warnings
+
+    assert "switches from the defaults 0.4.0 to 0.5.0" in warning
+
+
+def test_rollback_passes_a_revision_that_only_switched_the_defaults(shop):
+    for image in ("1", "2"):
+        shop.deploy(release(image), Defaults=StackDefaults.V0_4)
+    shop.deploy(release("2"), Defaults=StackDefaults.V0_5)
+
+    shop.roll_back()
+
+    assert shop.images == {"web": ["1", "1"]}
+    assert inspect_stack(shop.env, "shop").Defaults is StackDefaults.V0_5
+
+
+@pytest.mark.parametrize("defaults", StackDefaults)
+def test_rollback_passes_a_repeated_deploy_after_a_failed_one(shop, defaults):
+    shop.crashing_images.add("broken")
+    for image in ("1", "2", "broken", "2"):
+        shop.deploy(release(image), Defaults=defaults)
+
+    shop.roll_back()
+
+    assert shop.images == {"web": ["1", "1"]}
+
+
+def test_rollback_of_a_changed_secret_alone_keeps_the_code_and_names_the_remedy(shop):
+    for spec in (release("1"), release("2"), release("2", b"two")):
+        shop.deploy(spec)
+
+    response = shop.call(roll_back_stack(shop.env, "shop", StackRollbackRequest(), SYSTEM))
+
+    assert response.IsUnchanged
+    assert "revision 2 differs only in secrets" in response.Warnings[-1]
+    shop.roll_back(RestoreSecrets=True)
+    assert shop.images == {"web": ["2", "2"]}
+    assert [data for data, is_newest in shop.secrets.items() if is_newest] == [b"one"]

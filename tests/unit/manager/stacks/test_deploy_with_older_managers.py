@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from types import SimpleNamespace
 
 import msgspec
@@ -14,10 +15,11 @@ from manager.server.feature_gate import FeatureGate
 from manager.stacks.status import inspect_stack
 from manager.state.core.transaction import Transaction
 from manager.upgrades.core.features import FeatureUnavailable
+from skep.api.compatibility import Compatibility, CompatibilityLevel
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, StackDeployRequest, StackSpec
+from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest, StackSpec
 from tests.fakes import small_cluster
 from tests.stateful.specs import with_container
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
@@ -39,6 +41,10 @@ def test_crashing_deploy_is_rolled_back_without_the_newer_fields(shop: Shop) -> 
 
 
 def send(shop: Shop, request: StackDeployRequest, action: str = "deploy") -> bytes:
+    return send_to(shop, f"/stacks/shop/{action}", request)
+
+
+def send_to(shop: Shop, path: str, request: msgspec.Struct) -> bytes:
     """Send a request through the gate; return the body that the leader would get."""
     forwarded = []
 
@@ -56,7 +62,7 @@ def send(shop: Shop, request: StackDeployRequest, action: str = "deploy") -> byt
             "type": "http",
             "query_string": b"",
             "method": "POST",
-            "path": f"/stacks/shop/{action}",
+            "path": path,
             "headers": [],
         }
         gate = FeatureGate(forward, shop.leader.store, SimpleNamespace(read_barrier=read_barrier))
@@ -79,6 +85,27 @@ def test_newer_field_is_refused_before_it_reaches_an_older_leader(shop: Shop, fi
         shop.start(request.Spec, **fields)
 
     assert (send(shop, older), shop.services) == (msgspec.json.encode(older), [])
+
+
+def request_defaults(level):
+    return StackDeployRequest(Spec=stack(service("web")), Defaults=StackDefaults(level))
+
+
+@pytest.mark.parametrize(
+    ("path", "build"),
+    [
+        ("/cluster/compatibility", lambda level: Compatibility(CompatibilityLevel(level))),
+        ("/stacks/shop/plan", request_defaults),
+        ("/stacks/shop/deploy", request_defaults),
+    ],
+)
+def test_level_0_5_is_refused_before_it_reaches_a_leader_of_0_4(monkeypatch, path, build):
+    monkeypatch.setattr(small_cluster, "SCHEMA", 4)
+    with closing(Shop()) as shop:
+        with pytest.raises(FeatureUnavailable, match=r"0\.5\.0 need a newer version"):
+            send_to(shop, path, build("0.5.0"))
+
+        assert send_to(shop, path, build("0.4.0")) == msgspec.json.encode(build("0.4.0"))
 
 
 CACHE = Mount(

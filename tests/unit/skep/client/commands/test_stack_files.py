@@ -104,4 +104,4 @@ def test_new_stack_that_gets_the_old_defaults_unasked_has_a_warning(
 ) -> None:
     fetch_settings(_OlderManager(), wanted, stack)
 
-    assert ("deploy it with --defaults 0.4.0" in capsys.readouterr().err) is is_warned
+    assert ("create it with --defaults 0.4.0" in capsys.readouterr().err) is is_warned
