@@ -107,7 +107,8 @@ async def roll_back_stack(
         images.record(changeset)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
-        if response.IsUnchanged and target.snapshot.contents != baseline.contents:
+        keeps_secrets = not request.RestoreSecrets and target.snapshot.contents != baseline.contents
+        if response.IsUnchanged and keeps_secrets:
             warning = _ONLY_SECRETS_WARNING.format(number=target.number)
             response = replace(response, Warnings=[*response.Warnings, warning])
         changes = reword_for_rollback(response.Changes, changeset.defaults)
