@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import os
 
+import pytest
+
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.releases import UpgradableHost, cache_release
@@ -113,6 +115,7 @@ def test_election_tick_keeps_the_leader_through_an_outage_also_after_a_restart(
     assert (read_term(restarted), count("raft.role")) == (term, roles)
 
 
+@pytest.mark.timeout(300)  # it restarts a manager until the other one leads
 def test_older_follower_takes_large_writes_and_holds_back_the_ticks() -> None:
     with hosts_on_a_lan(2, UpgradableHost) as hosts:
         first, second = hosts
@@ -120,10 +123,15 @@ def test_older_follower_takes_large_writes_and_holds_back_the_ticks() -> None:
         create_swarm(hosts, managers=2, heartbeat="5s")
         second.change_release(None)
         wait_for_managers(second, 2)
-        if leader_of(hosts) is first:
-            first.change_release(first.program)  # it hands leadership over
-            wait_for_managers(second, 2)
-        assert leader_of(hosts) is second
+
+        def elect_second() -> bool:
+            # A restart ends the quorum of two managers, and either can win the next election.
+            if leader_of(hosts) is first:
+                first.change_release(first.program)
+                wait_for_managers(second, 2)
+            return leader_of(hosts) is second
+
+        wait_until(elect_second, "the upgraded manager to lead", 180)
         term = read_term(second)
 
         with first.network.shaped(0, 1, shape=LinkShape(rate_bps=3_000_000)):
