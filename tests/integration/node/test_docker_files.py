@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, find_dockerd, path_with
+from tests.integration.cluster.docker_host import DOCKER_26, find_dockerd, path_with
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.node import Node
 from tests.manual.pages import example
@@ -186,10 +186,10 @@ def test_service_mounts_dockers_paths_without_warning(node):
 
 
 def test_dockerd_refuses_to_start_while_its_containers_are_covered(node):
-    if (dockerd := find_dockerd(REFERENCE_DIRECTORY)) is None:
+    if (dockerd := find_dockerd(DOCKER_26)) is None:
         pytest.skip("needs dockerd: packaging/other_builders.sh")
     command = [*node.enter, "timeout", "60", dockerd, "--iptables=false", "--bridge=none"]
-    variables = {**os.environ, "PATH": path_with(REFERENCE_DIRECTORY)}
+    variables = {**os.environ, "PATH": path_with(DOCKER_26)}
 
     result = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
 
