@@ -52,6 +52,12 @@ def wait_for_finding(manager, name, reason):
     return matches[0]
 
 
+def has_few_errors(manager, name):
+    (service,) = (s for s in manager.get("/cluster/stats/services")["Items"] if s["Name"] == name)
+    traffic = service["Traffic"]
+    return traffic is not None and traffic["Errors"] < 0.02 * traffic["Requests"]
+
+
 @pytest.fixture(scope="module")
 def manager(swarm):
     """Provide a manager, after starting three services that lack space or memory."""
@@ -85,6 +91,9 @@ def test_wrong_password_is_named_with_its_rotation_and_its_masked_line(swarm, ma
     create_service(manager, "web", *flags, "web:1", "sh", "-c", SERVE)
     route = host_netns(manager), manager.address, PORT
     wait_until_routed(*route, "1")
+    # The gateway refused the first requests. Errors that follow soon would count as their burst.
+    with steady_requests(Connection(*route), pause_s=0.005):
+        wait_until(lambda: has_few_errors(manager, "web"), "a low error rate", 60)
 
     with steady_requests(Connection(*route), pause_s=0.05):
         shell.run(manager, "printf wrong-horse | skep secret rotate password -")
