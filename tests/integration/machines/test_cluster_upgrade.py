@@ -167,8 +167,9 @@ def test_upgrade_of_locked_managers_on_two_systems_stops_at_a_broken_node_and_re
         check_upgraded(fleet, spec)
 
 
-def test_upgrade_from_the_last_release_builds_the_package_in_the_clone():
-    with old_cluster("0.3.0", "debian12", "debian12", "debian12", managers=2) as fleet:
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+def test_upgrade_builds_the_package_in_the_clone(version):
+    with old_cluster(version, "debian12", "debian12", "debian12", managers=2) as fleet:
         spec = get_swarm_spec(fleet.servers[0])
         fleet.run("docker context create shop --docker host=ssh://admin@node1")
         fleet.run("docker context use shop")
