@@ -50,7 +50,7 @@ from skep.api.types.stacks import (
 )
 
 _ONLY_SECRETS_WARNING: Final = (
-    "nothing was rolled back: revision {number} differs only in secrets, which keep their values. "
+    "nothing is rolled back: revision {number} differs only in secrets, which keep their values. "
     "Add --restore-secrets to restore them, or choose an earlier revision with --to"
 )
 
@@ -105,12 +105,9 @@ async def roll_back_stack(
         apply_snapshot(changeset, images.pin_snapshot(snapshot))
         _make_rollbacks_immediate(tx, stack, request)
         images.record(changeset)
+        _warn_if_only_secrets_differ(changeset, target, baseline)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
-        keeps_secrets = not request.RestoreSecrets and target.snapshot.contents != baseline.contents
-        if response.IsUnchanged and keeps_secrets:
-            warning = _ONLY_SECRETS_WARNING.format(number=target.number)
-            response = replace(response, Warnings=[*response.Warnings, warning])
         changes = reword_for_rollback(response.Changes, changeset.defaults)
         return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 
@@ -131,7 +128,17 @@ def _simulate_rollback(
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(tx, stack, request)
     images.record(changeset)
+    _warn_if_only_secrets_differ(changeset, target, current)
     return target.snapshot, _to_rollback_plan(changeset, target.number, backups)
+
+
+def _warn_if_only_secrets_differ(
+    changeset: Changeset, target: StackRevision, current: StackSnapshot
+) -> None:
+    if changeset.changes or changeset.errors or changeset.restores_secrets:
+        return
+    if target.snapshot.contents != current.contents:
+        changeset.warnings.append(_ONLY_SECRETS_WARNING.format(number=target.number))
 
 
 def _simulate_abort(

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.services.update import update_service
 from manager.stacks.core.history import get_settings
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import inspect_stack
 from manager.state.queries.stacks import list_revisions
 from manager.upgrades.core.features import FeatureUnavailable
@@ -153,9 +153,11 @@ def test_rollback_of_a_changed_secret_alone_keeps_the_code_and_names_the_remedy(
     for spec in (release("1"), release("2"), release("2", b"two")):
         shop.deploy(spec)
 
+    plan = shop.call(plan_rollback(shop.env, "shop", StackRollbackRequest()))
     response = shop.call(roll_back_stack(shop.env, "shop", StackRollbackRequest(), SYSTEM))
 
     assert response.IsUnchanged
+    assert plan.Warnings == response.Warnings
     assert "revision 2 differs only in secrets" in response.Warnings[-1]
     shop.roll_back(RestoreSecrets=True)
     assert shop.images == {"web": ["2", "2"]}
