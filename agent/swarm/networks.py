@@ -165,7 +165,7 @@ async def create_node_network(
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
         owner = env.guard.choose_owner(request) if env.guard is not UNRESTRICTED else ""
-        if await _has_swarm_network(dataclasses.replace(env, principal=None), request.Name):
+        if await _has_swarm_network(env, request.Name):
             raise NetworkExists(request.Name)
         warning = check_network_labels(request, level)
         created = await create(env.engine, request, owner)
@@ -264,17 +264,18 @@ def _get_unrestricted_env(env: NodeNetworksEnv) -> NetworksEnv:
 
 
 async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
-    """Return whether a swarm network with this name is known to exist."""
+    """Return whether a swarm network with this name is known to exist, in any user's scope."""
     if any(
         record.name == name for record in env.engine.store.unfiltered.all() if record.scope == SWARM
     ):
         return True
     if not name or not is_control_available(env.status()):
         return False
+    unrestricted_env = dataclasses.replace(env, principal=None)
     try:
         async with asyncio.timeout(_NAME_CHECK_TIMEOUT_S):
             network: Network = await _call_manager(
-                env, "GET", f"/networks/{quote(name, safe='')}", response_type=Network
+                unrestricted_env, "GET", f"/networks/{quote(name, safe='')}", response_type=Network
             )
     except (SkepError, TimeoutError):
         return False
@@ -284,17 +285,16 @@ async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
 async def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
     """Return the local-scoped network with this name or id; None if there is none."""
     # A swarm network's name, such as `db`, takes precedence over a prefix of local ids.
-    unrestricted_env = dataclasses.replace(env, principal=None)
     try:
         record = env.engine.store.unfiltered.get(ref)
     except NoSuchNetwork:
         return None
     except AmbiguousPrefix:
-        if await _has_swarm_network(unrestricted_env, ref):
+        if await _has_swarm_network(env, ref):
             return None
         raise
     is_prefix = ref not in {record.id, record.name}
-    if is_prefix and await _has_swarm_network(unrestricted_env, ref):
+    if is_prefix and await _has_swarm_network(env, ref):
         return None
     return record if record.scope == LOCAL else None
 

@@ -90,14 +90,16 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         return WriteRequest(path, keeps_secrets=restore_secrets.lower() not in ("1", "t", "true"))
     if _STACK_PATH.fullmatch(path) and body:
         return _parse_stack_request(path, body, view)
-    return _parse_object_request(request, body, view)
+    is_rollback = query.text("rollback") == "previous"
+    return _parse_object_request(request, body, view, is_rollback=is_rollback)
 
 
-def _parse_object_request(request: Request, body: bytes, view: View) -> WriteRequest:
+def _parse_object_request(
+    request: Request, body: bytes, view: View, *, is_rollback: bool
+) -> WriteRequest:
     path: str = request.scope["path"]
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.
-    is_rollback = get_arguments(request.scope).text("rollback") == "previous"
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
         return WriteRequest(path, method=request.method)
     collection, ref = match.groups()

@@ -46,7 +46,7 @@ from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
 from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
-from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.stacks import StackDefaults, StackDeployRequest
 
 
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
@@ -61,13 +61,8 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         raise FeatureUnavailable(HOTFIXES)
     if running := find_replaced(changeset.tx, request):
         changeset.replaced = with_rotated_baseline(changeset.tx, running)
-    settings = get_settings(changeset.tx, changeset.stack)
-    changeset.defaults = request.Defaults or changeset.defaults
-    if changeset.defaults is not settings.Defaults and not settings.IsNew:
-        changeset.warnings.append(
-            f"stack {changeset.stack} switches from the defaults {settings.Defaults} to "
-            f"{changeset.defaults}; a rollback does not switch it back"
-        )
+    if request.Defaults is not None and request.Defaults is not changeset.defaults:
+        _switch_defaults(changeset, request.Defaults)
     if changeset.defaults.includes(JOB_ATTEMPTS):
         request = replace(request, Spec=disable_gate_restarts(request.Spec))
     if stopped := prepare_volume_claims(changeset, request.Spec.Services, prunes=request.Prune):
@@ -93,6 +88,15 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     _check_dependencies(changeset)
     _check_backups(changeset, [service.Name for service in spec.Services])
     return request
+
+
+def _switch_defaults(changeset: Changeset, defaults: StackDefaults) -> None:
+    if not get_settings(changeset.tx, changeset.stack).IsNew:
+        changeset.warnings.append(
+            f"stack {changeset.stack} switches from the defaults {changeset.defaults} to "
+            f"{defaults}; a rollback does not switch it back"
+        )
+    changeset.defaults = defaults
 
 
 def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:

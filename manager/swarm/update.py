@@ -24,7 +24,7 @@ from manager.state.queries.compatibility import get_level
 from manager.state.refs import get_cluster
 from manager.swarm.core.kept_labels import keep_omitted_labels
 from manager.swarm.core.validate import check_swarm_spec
-from manager.upgrades.core.features import FeatureUnavailable, get_level_feature
+from manager.upgrades.core.features import check_level
 from manager.wireguard.core.settings import check_wireguard_labels
 from skep.api.cluster_errors import StaleVersion
 from skep.api.compatibility import CompatibilityLevel
@@ -84,8 +84,7 @@ async def set_level(env: ClusterEnv, level: CompatibilityLevel) -> None:
     """Store the compatibility level; nodes get it in their sessions. Errors: FeatureUnavailable."""
 
     def change(tx: Transaction) -> None:
-        if tx.schema < (feature := get_level_feature(level)).schema:
-            raise FeatureUnavailable(feature)
+        check_level(level, tx.schema)
         tx.clusters.update(replace(get_cluster(tx.clusters), compatibility_level=level))
         refresh_update_states(tx)
 

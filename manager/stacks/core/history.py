@@ -105,10 +105,11 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
     """
     current = deployed[-1]
     number = current.number
-    for revision in reversed(deployed) if current.defaults.includes(SECOND_ROLLBACK) else ():
-        restored = revision.summary.removeprefix(ROLLBACK_SUMMARY)
-        if revision.number == number and restored.isdecimal():
-            number = int(restored)
+    if current.defaults.includes(SECOND_ROLLBACK):
+        for revision in reversed(deployed):
+            restored = revision.summary.removeprefix(ROLLBACK_SUMMARY)
+            if revision.number == number and restored.isdecimal():
+                number = int(restored)
     return [r for r in deployed if r.number < number and r.snapshot != current.snapshot]
 
 

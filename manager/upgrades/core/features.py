@@ -203,14 +203,6 @@ def get_schema(label: Label[Any]) -> int:
 LABEL_FEATURES: Final = tuple(_list_label_features())
 
 
-def get_level_feature(level: CompatibilityLevel) -> Feature:
-    """Return the gate for storing a level; managers of an earlier release cannot decode it."""
-    schema = _SCHEMA_BY_RELEASE[level]
-    if schema <= COMPATIBILITY_LEVELS.schema:
-        return COMPATIBILITY_LEVELS
-    return Feature(name=f"the changes of the level {level}", schema=schema)
-
-
 class FeatureUnavailable(Conflict):
     """A manager of the cluster is too old for a feature."""
 
@@ -222,6 +214,19 @@ class FeatureUnavailable(Conflict):
             "upgrade the managers that run an older version first (skep node ls shows their "
             "versions)"
         )
+
+
+def check_level(level: CompatibilityLevel, schema: int) -> None:
+    """Check that all managers can decode a compatibility level. Errors: FeatureUnavailable."""
+    if feature := _find_level_feature(level, schema):
+        raise FeatureUnavailable(feature)
+
+
+def _find_level_feature(level: CompatibilityLevel, schema: int) -> Feature | None:
+    feature = COMPATIBILITY_LEVELS
+    if (required := _SCHEMA_BY_RELEASE[level]) > feature.schema:
+        feature = Feature(name=f"the changes of the level {level}", schema=required)
+    return feature if feature.schema > schema else None
 
 
 def check_stack_defaults(defaults: StackDefaults, schema: int) -> None:
@@ -243,7 +248,7 @@ def find_missing_feature(
     match = find_operation(request.method, request.path)
     if match is not None and (since := match[0].since) and ROUTE_FEATURES[since].schema > schema:
         return ROUTE_FEATURES[since]
-    if request.level and (level_feature := get_level_feature(request.level)).schema > schema:
+    if request.level and (level_feature := _find_level_feature(request.level, schema)):
         return level_feature
     if request.defaults and (defaults_feature := _find_defaults_feature(request.defaults, schema)):
         return defaults_feature

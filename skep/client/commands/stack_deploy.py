@@ -22,7 +22,6 @@ from skep.api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
     PlannedPhase,
-    StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
@@ -32,10 +31,10 @@ from skep.api.types.stacks import (
 from skep.client.command import Command, UsageError
 from skep.client.commands.stack import add_stack_argument
 from skep.client.commands.stack_files import (
+    add_defaults_flag,
     add_file_arguments,
     fetch_settings,
     load_from_arguments,
-    parse_defaults,
 )
 from skep.client.commands.stack_format import (
     format_changes,
@@ -98,11 +97,9 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="use the credentials of `docker login`, and send them to the nodes",
     )
-    parser.add_argument(
-        "--defaults",
-        type=parse_defaults,
-        choices=[*StackDefaults],
-        help="switch the stack to the defaults of this level (default: a new stack gets the "
+    add_defaults_flag(
+        parser,
+        "switch the stack to the defaults of this level (default: a new stack gets the "
         "cluster's compatibility level, and an existing stack keeps its own)",
     )
     _add_build_flags(parser)

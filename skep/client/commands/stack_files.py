@@ -51,8 +51,20 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
         )
 
 
-def parse_defaults(text: str) -> StackDefaults:
-    """Parse the value of `--defaults`."""
+def add_defaults_flag(
+    parser: argparse.ArgumentParser, help_text: str, default: StackDefaults | None = None
+) -> None:
+    """Add `--defaults`, which takes a compatibility level."""
+    parser.add_argument(
+        "--defaults",
+        type=_parse_defaults,
+        choices=[*StackDefaults],
+        default=default,
+        help=help_text,
+    )
+
+
+def _parse_defaults(text: str) -> StackDefaults:
     if text not in [*StackDefaults]:
         raise argparse.ArgumentTypeError(f"{text!r} is not one of {', '.join(StackDefaults)}")
     return StackDefaults(text)
@@ -114,12 +126,10 @@ def load_from_arguments(
 
 def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
     add_file_arguments(parser)
-    parser.add_argument(
-        "--defaults",
-        type=parse_defaults,
-        choices=[*StackDefaults],
-        default=StackDefaults.V0_3,
-        help="apply the defaults of this level; a new stack gets the cluster's (default: 0.3.0)",
+    add_defaults_flag(
+        parser,
+        "apply the defaults of this level; a new stack gets the cluster's (default: 0.3.0)",
+        StackDefaults.V0_3,
     )
     add_format_flags(parser, quiet_help="only check the files")
 

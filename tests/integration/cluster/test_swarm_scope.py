@@ -174,13 +174,19 @@ def test_name_of_swarm_network_precedes_id_prefix_of_local_network(swarm):
     check_name_precedes_local_ids(swarm[0], swarm[0].get("/networks/bridge")["Id"][:6])
 
 
-def test_name_of_swarm_network_precedes_id_prefix_of_several_local_networks(swarm):
+@pytest.fixture
+def ambiguous_prefix(swarm):
+    """Provide a character that begins the ids of two local networks on the manager."""
     ids = []
     while len({id_[0] for id_ in ids}) == len(ids):
         ids.append(swarm[0].docker("network", "create", "--config-only", f"n{len(ids)}").stdout)
-    prefix = ids[-1][0]
-
-    check_name_precedes_local_ids(swarm[0], prefix)
-
-    assert "multiple IDs" in swarm[0].docker("network", "rm", prefix, check=False).stderr
+    yield ids[-1][0]
     swarm[0].docker("network", "rm", *map(str.strip, ids))
+
+
+def test_name_of_swarm_network_precedes_id_prefix_of_several_local_networks(
+    swarm, ambiguous_prefix
+):
+    check_name_precedes_local_ids(swarm[0], ambiguous_prefix)
+
+    assert "multiple IDs" in swarm[0].docker("network", "rm", ambiguous_prefix, check=False).stderr

@@ -76,6 +76,12 @@ def test_config_shows_the_specs_of_a_new_stack_only_with_the_flag(
     assert "Data" not in secret
 
 
+@pytest.mark.parametrize("verb", ["config", "plan", "deploy"])
+def test_unknown_defaults_are_refused_with_the_known_ones(verb, capsys) -> None:
+    assert main(["stack", verb, "--defaults", "0.4"]) == 2
+    assert "'0.4' is not one of 0.3.0, 0.4.0, 0.5.0" in capsys.readouterr().err
+
+
 class _OlderManager:
     def __init__(self, status: int = 404) -> None:
         self._status = status
