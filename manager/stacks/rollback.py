@@ -102,10 +102,7 @@ async def roll_back_stack(
         target = _find_rollback_target(tx, stack, request.Revision, baseline)
         if target.snapshot != snapshot:
             raise Conflict(f"stack {stack} has changed during the request: try again")
-        apply_snapshot(changeset, images.pin_snapshot(snapshot))
-        _make_rollbacks_immediate(tx, stack, request)
-        images.record(changeset)
-        _warn_if_only_secrets_differ(changeset, target, baseline)
+        _apply_revision(changeset, target, baseline, request, images)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
         changes = reword_for_rollback(response.Changes, changeset.defaults)
@@ -125,19 +122,23 @@ def _simulate_rollback(
     current = take_snapshot(tx, stack, uses_stable_specs=True)
     target = _find_rollback_target(tx, stack, request.Revision, current)
     backups = list_backup_settings(tx)
-    apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
-    _make_rollbacks_immediate(tx, stack, request)
-    images.record(changeset)
-    _warn_if_only_secrets_differ(changeset, target, current)
+    _apply_revision(changeset, target, current, request, images)
     return target.snapshot, _to_rollback_plan(changeset, target.number, backups)
 
 
-def _warn_if_only_secrets_differ(
-    changeset: Changeset, target: StackRevision, current: StackSnapshot
+def _apply_revision(
+    changeset: Changeset,
+    target: StackRevision,
+    current: StackSnapshot,
+    request: StackRollbackRequest,
+    images: StackImages,
 ) -> None:
-    if changeset.changes or changeset.errors or changeset.restores_secrets:
-        return
-    if target.snapshot.contents != current.contents:
+    """Write the objects of a revision, and warn if it differs only in secrets that are kept."""
+    apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
+    _make_rollbacks_immediate(changeset.tx, changeset.stack, request)
+    images.record(changeset)
+    has_effect = changeset.changes or changeset.errors or changeset.restores_secrets
+    if not has_effect and target.snapshot.contents != current.contents:
         changeset.warnings.append(_ONLY_SECRETS_WARNING.format(number=target.number))
 
 
