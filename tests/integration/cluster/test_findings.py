@@ -53,6 +53,7 @@ def wait_for_finding(manager, name, reason):
 
 
 def has_few_errors(manager, name):
+    """Return whether the error rate is below 2 %, which never counts as a problem."""
     (service,) = (s for s in manager.get("/cluster/stats/services")["Items"] if s["Name"] == name)
     traffic = service["Traffic"]
     return traffic is not None and traffic["Errors"] < 0.02 * traffic["Requests"]
