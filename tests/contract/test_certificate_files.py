@@ -122,6 +122,7 @@ def test_invalid_roots_are_rejected(files: CertificateFiles) -> None:
     assert credentials == files.load()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("passphrase", [None, SECRET])
 def test_kill_at_any_stage_leaves_old_or_new_credentials(
     files: CertificateFiles, passphrase: bytes | None
