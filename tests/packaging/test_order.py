@@ -20,7 +20,7 @@ FILES = {
 }
 
 
-def test_main_tests_of_one_shape_form_a_group_with_rising_heartbeats(tmp_path):
+def test_main_tests_of_one_shape_form_a_group_with_rising_heartbeats(tmp_path, tmp_path_factory):
     (tmp_path / "conftest.py").write_text(
         "import pytest\n@pytest.fixture\ndef shared_swarm(): pass"
     )
@@ -28,6 +28,8 @@ def test_main_tests_of_one_shape_form_a_group_with_rising_heartbeats(tmp_path):
         (tmp_path / f"test_{name}.py").write_text(source)
     plugins = ("-pxdist.plugin", "-ptests.suite.tiers", "-ptests.suite.order")
     options = ("--main-tests", "-n2", "--dist=loadfile", "--no-loadscope-reorder", "-v")
+    # With the default directory, this pytest would spend up to a minute deleting those of old runs.
+    options += (f"--basetemp={tmp_path_factory.mktemp('inner')}",)
 
     output = subprocess.check_output(
         [sys.executable, "-m", "pytest", *plugins, *options, f"--rootdir={tmp_path}", tmp_path],
