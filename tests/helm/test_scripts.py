@@ -87,6 +87,7 @@ def manager(tmp_path: Path) -> Iterator[ManagerProcess]:
     process.kill()
 
 
+@pytest.mark.slow
 def test_secrets_follow_the_clusters_tokens(
     manager: ManagerProcess, kubernetes: FakeSecretsApi, files: Path
 ) -> None:
@@ -149,6 +150,7 @@ def test_check_succeeds_only_with_all_managers(manager: ManagerProcess, files: P
     assert manager.get("/configs") == []
 
 
+@pytest.mark.slow
 def test_backup_is_verified_and_replaces_the_oldest(manager: ManagerProcess, files: Path) -> None:
     api = _start_with_api(manager, files)
     directory, key = files / "backups", files / "key"
