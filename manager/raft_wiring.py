@@ -29,6 +29,7 @@ from skep.api.addresses import local_address
 from skep.pki.channels import Credentials
 from skep.process.bursts import BurstCoalescer
 from skep.process.clock import Clock
+from skep.process.supervisor import LoopSupervisor
 from skep.transport.channel import Channel
 
 # The maximum delay before the control loops see a change during a burst of writes.
@@ -42,6 +43,7 @@ class ManagerCore:
     options: ManagerOptions
     node_id: str
     clock: Clock
+    supervisor: LoopSupervisor
     store: ReplicatedStore
     load: LoadMonitor
     metrics: PrometheusMetrics
@@ -87,6 +89,7 @@ def create_core(
         options=options,
         node_id=node_id,
         clock=clock,
+        supervisor=LoopSupervisor(clock),
         store=store,
         load=load,
         metrics=metrics,

@@ -176,6 +176,7 @@ def _wire(
         state=state,
         bootstrap=bootstrapped,
         clock=core.clock,
+        supervisor=core.supervisor,
         load=core.load,
         storage=core.storage,
         consensus=consensus,
@@ -296,6 +297,7 @@ def _create_manager_env(core: ManagerCore) -> ManagerEnv:
         metrics=core.metrics,
         clock=core.clock,
         read_disk_gauges=partial(read_disk_gauges, core.options.state_dir),
+        list_loop_failures=core.supervisor.list_failures,
     )
 
 

@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable
 from typing import Protocol
 
 import structlog
 
 from skep.api.errors import Unavailable
-from skep.process.backoff import Backoff
-from skep.process.clock import Clock
+from skep.process.supervisor import Loops, LoopSupervisor
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
-
-Loop = Callable[[], Awaitable[None]]
-
-_BACKOFF = Backoff(initial_s=0.2, max_s=10.0)
-# The back-off is reset once a loop has run this long without failing.
-_STABLE_AFTER_S = 30.0
 
 
 class LeadershipTerms(Protocol):
@@ -36,13 +29,13 @@ class LeadershipTerms(Protocol):
 class TermLoops:
     """The loops of one leadership term, and a `close` callback for when the term ends."""
 
-    def __init__(self, loops: Mapping[str, Loop], close: Callable[[], None]) -> None:
+    def __init__(self, loops: Loops, close: Callable[[], None]) -> None:
         self.loops = loops
         self.close = close
 
 
 async def run_leader_loops(
-    terms: LeadershipTerms, start_term: Callable[[], TermLoops], clock: Clock
+    terms: LeadershipTerms, start_term: Callable[[], TermLoops], supervisor: LoopSupervisor
 ) -> None:
     """Run the leader's loops whenever this manager is the leader, until cancelled.
 
@@ -53,45 +46,10 @@ async def run_leader_loops(
         log.info("leader.elected", term=term_number)
         term = start_term()
         try:
-            await _run_term(term, terms.wait_deposed(term_number), clock)
+            await wait_first(
+                terms.wait_deposed(term_number), supervisor.run(term.loops, Unavailable)
+            )
         finally:
             term.close()
             log.info("leader.stepped_down", term=term_number)
         del term  # free the loops' caches, which grow with the cluster
-
-
-async def _run_term(term: TermLoops, deposed: Awaitable[None], clock: Clock) -> None:
-    ended = asyncio.Event()
-    async with asyncio.TaskGroup() as group:
-        tasks = [
-            group.create_task(_supervise(name, loop, clock, position, ended))
-            for position, (name, loop) in enumerate(term.loops.items())
-        ]
-        try:
-            await deposed
-        finally:
-            ended.set()
-        for task in tasks:
-            task.cancel()
-
-
-async def _supervise(
-    name: str, loop: Loop, clock: Clock, position: int, term_ended: asyncio.Event
-) -> None:
-    for _ in range(position):  # stagger the starts: many loops begin by reading all nodes
-        await asyncio.sleep(0)
-    failures = 0
-    while True:
-        started_s = clock.now_s()
-        try:
-            await loop()
-        except Unavailable as error:
-            log.info("loop.interrupted", loop=name, reason=error.message)
-        except Exception:
-            log.exception("loop.failed", loop=name)
-        # Stepping down fails pending writes, and a loop's `TaskGroup` then raises their error
-        # instead of the cancellation. Restarting that loop would block the next term.
-        if term_ended.is_set():
-            return
-        failures = 1 if clock.now_s() - started_s > _STABLE_AFTER_S else failures + 1
-        await clock.sleep(_BACKOFF.delay_s(failures))

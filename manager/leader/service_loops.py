@@ -11,7 +11,6 @@ from manager.allocator.loop import AllocateLoop
 from manager.health.core.partitions import PartitionTracker
 from manager.health.core.reports import HealthReports
 from manager.health.loop import track_partitioned_nodes
-from manager.leader.run_loops import Loop
 from manager.loops.controller import run_on_demand, wait_for_object
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
@@ -47,6 +46,7 @@ from manager.state.queries.secret_versions import T, is_older_version
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.process.clock import Clock
+from skep.process.supervisor import Loop
 
 
 def create_service_loops(

@@ -31,7 +31,7 @@ from manager.identity.vault import check_key
 from manager.images.cleanup.judge import ImageJudge
 from manager.images.copy_loop import CopyLoop
 from manager.images.tracker import ImageTracker
-from manager.leader.run_loops import Loop, TermLoops
+from manager.leader.run_loops import TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.logs.broker import LogBroker
 from manager.loops.controller import run_on_demand
@@ -71,6 +71,7 @@ from manager.volumes.plugin import connect_controller
 from manager.wireguard.loop import WireGuardLoop
 from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.clock import Clock
+from skep.process.supervisor import Loop
 
 T = TypeVar("T")
 

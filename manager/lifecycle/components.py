@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -39,6 +39,7 @@ from manager.unlock.auto_unlock import AutoUnlock
 from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.process.clock import Clock
+from skep.process.supervisor import Loop, LoopSupervisor
 from skep.process.tasks import finish_in_thread, wait_first
 from skep.transport.channel import Channel
 
@@ -69,6 +70,7 @@ class ManagerComponents:
     state: StateDirectory
     bootstrap: BootstrapResult
     clock: Clock
+    supervisor: LoopSupervisor
     load: LoadMonitor
     storage: RaftStorage
     consensus: RaftNode
@@ -86,7 +88,7 @@ class ManagerComponents:
     enforcer: PolicyEnforcer
     grpc_services: Mapping[str, object]
     start_term: Callable[[], TermLoops]
-    keep_history: Callable[[], Coroutine[None, None, None]]
+    keep_history: Loop
 
     @property
     def node_id(self) -> str:
@@ -110,9 +112,8 @@ class ManagerComponents:
                     group.create_task(self.autolock.run()),
                     group.create_task(self._manage_unlock_file()),
                     group.create_task(watch_raft_config(self.store, self.consensus)),
-                    group.create_task(run_leader_loops(self.status, self.start_term, self.clock)),
-                    group.create_task(collect_after_terms(self.status, self.clock)),
-                    group.create_task(self.keep_history()),
+                    group.create_task(self._run_leader_loops()),
+                    group.create_task(self._run_optional_loops()),
                     group.create_task(self._exit_when_removed()),
                 ]
                 # Serve gRPC before joining, so that the leader can send this member the Raft log.
@@ -130,6 +131,15 @@ class ManagerComponents:
             await self.client.reset()
             await self.image_verifier.close()
             await self.storage.close()
+
+    async def _run_leader_loops(self) -> None:
+        await run_leader_loops(self.status, self.start_term, self.supervisor)
+
+    async def _run_optional_loops(self) -> None:
+        collect = partial(collect_after_terms, self.status, self.clock)
+        await self.supervisor.run(
+            {"garbage collection": collect, "history files": self.keep_history}
+        )
 
     async def _follow_access_changes(self) -> None:
         await follow_access_changes(self.store, self.enforcer, self.consensus.store_commit_index)

@@ -97,7 +97,7 @@ async def run_on_demand(
     store: ReplicatedStore,
     table: Table[T],
     is_relevant: Callable[[T], bool],
-    run: Callable[[], Awaitable[None]],
+    run: Callable[[], Awaitable[object]],
 ) -> None:
     """Wait until a table has a relevant object, and then call `run`."""
     await wait_for_object(store, table, is_relevant)

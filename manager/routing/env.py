@@ -16,6 +16,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
 from skep.process.clock import Clock
+from skep.process.supervisor import LoopFailure
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +31,7 @@ class ManagerEnv:
     metrics: Metrics
     clock: Clock
     read_disk_gauges: Callable[[], list[Gauge]] = list
+    list_loop_failures: Callable[[], list[LoopFailure]] = list
 
 
 @dataclass(frozen=True, kw_only=True)

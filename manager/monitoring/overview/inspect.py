@@ -105,6 +105,10 @@ async def _observe(
         or env.rights.get_stacks("inspect", "cluster") is UNRESTRICTED,
         secret_checks=iter_secret_checks,
         failed_checks=failures,
+        loop_failures=[
+            failure.describe("the leader's" if manager.leadership.is_leader else "this manager's")
+            for failure in manager.list_loop_failures()
+        ],
     )
     with _record_failure("autoscaling", failures):
         observed = replace(observed, autoscalers=list_autoscalers(env))

@@ -83,6 +83,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     partition_message:   explains why this manager is partitioned from the leader, if it is.
     secret_checks:       yields the checks for secrets; injected because secret sources do I/O.
     failed_checks:       maps the name of each check that could not run to its error message.
+    loop_failures:       a message for each of this manager's loops that has failed.
     """
 
     has_leader: bool
@@ -105,6 +106,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     has_cluster_wide_access: bool = False
     secret_checks: Callable[[View, int], Iterable[tuple[str, FindingCheck]]] = lambda _v, _t: ()
     failed_checks: Mapping[str, str] = {}
+    loop_failures: Sequence[str] = ()
 
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
@@ -150,6 +152,8 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
         message = f"the check of {subject} failed"
         message += f": {reason}" if observed.has_cluster_wide_access else ""
         yield _CLUSTER.report(Level.WARNING, "check-failed", message, "journalctl -u skep")
+    for message in observed.loop_failures:
+        yield _CLUSTER.report(Level.WARNING, "loop-failed", message, "skep doctor --bundle")
     if observed.has_leader and observed.gateway_reports is None:
         message = "the leader is slow or runs an older version: some checks were skipped"
         yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep cluster status")

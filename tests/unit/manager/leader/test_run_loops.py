@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 
 from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.raft.proposals import NotDone
+from skep.process.supervisor import LoopSupervisor
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.support.waiting import until
@@ -61,7 +62,9 @@ class LeaderHarness:
 @asynccontextmanager
 async def leader_harness() -> AsyncIterator[LeaderHarness]:
     harness = LeaderHarness()
-    task = asyncio.create_task(run_leader_loops(harness.terms, harness.start_term, harness.clock))
+    task = asyncio.create_task(
+        run_leader_loops(harness.terms, harness.start_term, LoopSupervisor(harness.clock))
+    )
     try:
         yield harness
     finally:
@@ -136,7 +139,7 @@ async def test_next_term_starts_although_a_write_failed_as_the_leader_stepped_do
     def start_term() -> TermLoops:
         return TermLoops({"loop": loop}, lambda: calls.append("close"))
 
-    running = asyncio.create_task(run_leader_loops(terms, start_term, FakeClock()))
+    running = asyncio.create_task(run_leader_loops(terms, start_term, LoopSupervisor(FakeClock())))
     try:
         terms.set_term(1, is_leader=True)
         await until(lambda: calls == ["start"])

@@ -159,3 +159,10 @@ async def test_failed_check_hides_no_other_finding(monkeypatch):
     problems = await list_problems(report_broken([(1, 2)]), 2)
 
     assert [finding.Reason for finding in problems] == ["path-blocked", "check-failed"]
+
+
+async def test_failed_loop_of_the_leader_is_a_warning():
+    (finding,) = await list_problems({}, 1, loop_failures=["the leader's reap loop failed"])
+
+    assert (finding.Level, finding.Reason) == ("warning", "loop-failed")
+    assert finding.Message == "the leader's reap loop failed"
