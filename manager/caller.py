@@ -4,9 +4,18 @@ from __future__ import annotations
 
 from contextvars import ContextVar
 
+from msgspec import Struct
+
 from skep.pki.certificates import Identity
 
 current_caller: ContextVar[Identity] = ContextVar("caller")
+
+
+class Caller(Struct, frozen=True, gc=False):
+    """The node that calls a handler. `host` is its address, or "" if a relay hides it."""
+
+    node_id: str
+    host: str = ""
 
 
 def caller() -> Identity:

@@ -9,19 +9,28 @@ from functools import partial
 from fastapi import FastAPI
 from fastapi.middleware import Middleware
 
+from manager.access.feed import AccessFeed
 from manager.access.oidc.id_token_verifier import create_verifier
 from manager.access.source import ManagerAccess
+from manager.api_port.ports import ApiPorts
 from manager.app import AppEnv, create_manager_app
+from manager.autoscale.loop import AutoscaleLoop
 from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.issuer import Issuer
 from manager.ca.local_issuer import LocalIssuer
+from manager.data.operations.loop import OperationLoop
+from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.host_probe import is_host_up
+from manager.features import AllFeaturesEnv, start_term
 from manager.gateway.acme_client import AcmeClient
+from manager.health.core.reports import HealthReports
+from manager.images.tracker import ImageTracker
 from manager.images.warnings import has_local_image, list_image_warnings
-from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
+from manager.logs.broker import LogBroker
 from manager.logs.leader_logs import LeaderLogs
+from manager.loops.term import CurrentTerm
 from manager.monitoring.alerts.loop import RunChecks
 from manager.monitoring.events.node_source import EventsEnv
 from manager.monitoring.history.files import HistoryFiles
@@ -31,8 +40,14 @@ from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from manager.raft.storage.keys import Keys
 from manager.raft_wiring import ManagerCore, create_core
 from manager.relay.partition import PartitionExplainer
+from manager.reporting.stats_store import StatsStore
+from manager.reporting.traffic_verdicts import TrafficVerdicts
+from manager.rollouts.collector import RolloutCollector
 from manager.routing.env import ManagerEnv
-from manager.rpc_wiring import create_grpc_services
+from manager.rpc_wiring import add_rpc_methods
+from manager.runs.loop import OneOffLoop
+from manager.secrets.feature import SecretClients
+from manager.secrets.sources import create_source_clients
 from manager.server.app import list_leader_middleware
 from manager.server.instrumented import InstrumentedProposer
 from manager.server.membership_client import MembershipClient
@@ -42,6 +57,7 @@ from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.state.directory import HISTORY_DIRECTORY, StateDirectory
+from manager.state.objects.node import Node
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.tasks.index_cache import TaskIndexCache
 from manager.trust.image_verifier import RegistryImageVerifier
@@ -51,6 +67,7 @@ from manager.tunnel.tunnels import Tunnels
 from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
 from manager.unlock.command import CommandCipher
 from manager.unlock.transit import TransitCipher
+from manager.wireguard.loop import WireGuardLoop
 from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.recorder import DIRECTORY_NAME
@@ -165,11 +182,10 @@ def _wire(
     async def run_checks() -> tuple[list[Finding], float]:
         return await scan_cluster(env, manager_env, access.recorder.list_problems(), indexes)
 
-    leader_env = _create_leader_env(core, issuer, image_verifier, tunnels, run_checks)
-    leader = CurrentLeaderServices(leader_env)
-    env = _create_app_env(core, leader, issuer, autolock, image_verifier)
+    features = _create_features_env(core, issuer, image_verifier, tunnels, run_checks)
+    env = _create_app_env(core, features.current, issuer, autolock, image_verifier)
     app = _create_app(core, env, manager_env, tunnels, access)
-    app.state.is_node_running = leader.is_node_running
+    app.state.is_node_running = partial(_is_node_running, features.current)
     app.state.task_index_cache = indexes
     return ManagerComponents(
         options=options,
@@ -192,19 +208,10 @@ def _wire(
         open_channel=open_channel,
         app=app,
         enforcer=access.enforcer,
-        grpc_services=create_grpc_services(
-            env,
-            core.store,
-            consensus,
-            core.status,
-            leader,
-            core.tls,
-            app,
-            tunnels,
-            core.clock,
-            core.history,
+        add_rpc_methods=partial(
+            add_rpc_methods, core=core, env=env, features=features, app=app, tunnels=tunnels
         ),
-        start_term=leader.start_term,
+        start_term=partial(start_term, features),
         keep_history=_create_history_loop(core, state).run,
     )
 
@@ -219,14 +226,23 @@ def _create_history_loop(core: ManagerCore, state: StateDirectory) -> HistoryLoo
     return HistoryLoop(core.history, files, core.clock, get_leader, core.client.exchange_history)
 
 
-def _create_leader_env(
+async def _is_node_running(current: CurrentTerm, node: Node) -> bool:
+    """Return whether a down node's machine is known to run; False on a follower."""
+    return current.term is not None and await current.term.get(AgentSessions).is_still_running(node)
+
+
+def _create_features_env(
     core: ManagerCore,
     issuer: Issuer,
     image_verifier: RegistryImageVerifier,
     tunnels: Tunnels,
     run_checks: RunChecks,
-) -> LeaderEnv:
-    return LeaderEnv(
+) -> AllFeaturesEnv:
+    return AllFeaturesEnv(
+        current=CurrentTerm(),
+        read_barrier=core.consensus.read_barrier,
+        get_leader=core.status.leader,
+        create_secret_clients=create_source_clients,
         node_id=core.node_id,
         store=core.store,
         clock=core.clock,
@@ -248,7 +264,7 @@ def _create_leader_env(
 
 def _create_app_env(
     core: ManagerCore,
-    leader: CurrentLeaderServices,
+    current: CurrentTerm,
     issuer: Issuer,
     autolock: AutolockWatcher,
     image_verifier: RegistryImageVerifier,
@@ -261,29 +277,27 @@ def _create_app_env(
         issuer=issuer,
         external_issuer=CfsslIssuer(lambda: core.tls.credentials),
         logs=LeaderLogs(
-            leader.create_getter(lambda term: term.log_broker),
+            current.create_finder(LogBroker),
             lambda: core.consensus.leader_address,
             core.open_channel,
         ),
         autolock=autolock,
         id_tokens=create_verifier(core.clock),
         open_image_verifier=image_verifier.open,
-        list_image_warnings=partial(
-            list_image_warnings, leader.create_getter(lambda term: term.images)
-        ),
-        has_local_image=partial(has_local_image, leader.create_getter(lambda term: term.images)),
-        health=leader.create_getter(lambda term: term.sessions.health),
-        operation_loop=leader.create_getter(lambda term: term.volume_operations),
-        image_tracker=leader.create_getter(lambda term: term.images),
-        rollout_collector=leader.create_getter(lambda term: term.collector),
-        stats=leader.create_getter(lambda term: term.sessions.stats),
-        traffic_verdicts=leader.create_getter(lambda term: term.traffic_verdicts),
-        observe_wireguard=leader.create_getter(lambda term: term.wireguard.observe()),
-        access_feed=leader.create_getter(lambda term: term.access_feed),
-        api_ports=leader.create_getter(lambda term: term.api_ports),
-        secret_clients=leader.create_getter(lambda term: term.secret_clients),
-        renew_one_off=leader.create_getter(lambda term: term.one_offs.renew),
-        scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),
+        list_image_warnings=partial(list_image_warnings, current.create_finder(ImageTracker)),
+        has_local_image=partial(has_local_image, current.create_finder(ImageTracker)),
+        health=current.create_finder(HealthReports),
+        operation_loop=current.create_finder(OperationLoop),
+        image_tracker=current.create_finder(ImageTracker),
+        rollout_collector=current.create_finder(RolloutCollector),
+        stats=current.create_finder(StatsStore),
+        traffic_verdicts=current.create_finder(TrafficVerdicts),
+        observe_wireguard=current.create_getter(lambda term: term.get(WireGuardLoop).observe()),
+        access_feed=current.create_finder(AccessFeed),
+        api_ports=current.create_finder(ApiPorts),
+        secret_clients=current.create_getter(lambda term: term.get(SecretClients).by_source),
+        renew_one_off=current.create_getter(lambda term: term.get(OneOffLoop).renew),
+        scaling_evaluations=current.create_getter(lambda term: term.get(AutoscaleLoop).evaluations),
     )
 
 

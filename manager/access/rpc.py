@@ -2,49 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from typing import Final
 
 from manager.access.feed import AccessFeed
-from manager.caller import caller
-from manager.raft.proposals import NotLeader
+from manager.caller import Caller
+from manager.feature import on_leader
+from manager.loops.term import Term
+from protos import calls
 from protos.skep.v1 import access_pb2 as wire
 from skep.api.access.documents import AccessUpdate
-from skep.transport.server import ServerCall
 
 # A message can exceed this by one document; even the largest policy keeps it under gRPC's 4 MiB.
 _MESSAGE_BYTES: Final = 1 << 20
 
 
-class AccessService:
-    """The Access service. Only the leader serves it; `get_feed` returns None on a follower."""
+async def watch(
+    term: Term, caller: Caller, request: wire.AccessWatchRequest
+) -> AsyncIterator[wire.AccessMessage]:
+    """Stream a full snapshot, then changes, to the node. Errors: NoSession."""
+    async with aclosing(term.get(AccessFeed).watch(caller.node_id, request.session_id)) as updates:
+        async for update in updates:
+            for message in split_access_update(update):
+                yield message
+            del update, message  # free the memory, since the stream may be idle for days
 
-    def __init__(self, get_feed: Callable[[], AccessFeed | None]) -> None:
-        self._get_feed = get_feed
 
-    async def Watch(
-        self, request: wire.AccessWatchRequest, context: ServerCall
-    ) -> AsyncIterator[wire.AccessMessage]:
-        """Stream a full snapshot, then changes, to the node. Errors: NoSession, NotLeader."""
-        updates = self._require_feed().watch(caller().node_id, request.session_id)
-        async with aclosing(updates):
-            async for update in updates:
-                for message in split_access_update(update):
-                    yield message
-                del update, message  # free the memory, since the stream may be idle for days
+async def confirm(term: Term, caller: Caller, request: wire.AccessConfirmRequest) -> None:
+    """Record the last update that the node has applied. Errors: NoSession."""
+    term.get(AccessFeed).confirm(caller.node_id, request.session_id, request.sequence)
 
-    async def Confirm(
-        self, request: wire.AccessConfirmRequest, context: ServerCall
-    ) -> wire.AccessConfirmResponse:
-        """Record the last update that the node has applied. Errors: NoSession, NotLeader."""
-        self._require_feed().confirm(caller().node_id, request.session_id, request.sequence)
-        return wire.AccessConfirmResponse()
 
-    def _require_feed(self) -> AccessFeed:
-        if (feed := self._get_feed()) is None:
-            raise NotLeader
-        return feed
+HANDLERS: Final = (on_leader(calls.WATCH_ACCESS, watch), on_leader(calls.CONFIRM_ACCESS, confirm))
 
 
 def split_access_update(update: AccessUpdate) -> Iterator[wire.AccessMessage]:

@@ -2,98 +2,72 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TypeVar
+from typing import Final
 
-import msgspec
-
-from manager.caller import caller
+from manager.caller import Caller
+from manager.feature import on_leader
 from manager.images.cleanup.judge import ImageJudge
 from manager.images.copy_loop import CopyLoop
 from manager.images.tracker import ImageTracker
-from manager.raft.proposals import NotLeader
-from protos.skep.v1.dispatcher_pb2 import ApiValue
-from protos.skep.v1.images_pb2 import ImagesResponse, ImagesWatchRequest
-from skep.api.errors import InvalidArgument
+from manager.loops.term import Term
+from protos import calls
+from protos.skep.v1.images_pb2 import ImagesWatchRequest
 from skep.api.types.cluster_images import (
     FailedCopy,
     ImageGrant,
     ImageQuery,
     ImageReport,
     KeepOrders,
+    ReportedImage,
     SourceQuery,
+    SourceReply,
 )
-from skep.api.types.image_cleanup import NeedQuery
-from skep.transport.server import FeedResponse, ServerCall
-
-T = TypeVar("T")
+from skep.api.types.image_cleanup import ImageNeed, NeedQuery
+from skep.transport.server import FeedResponse
 
 
-class ImagesService:
-    """The Images service. Only the leader serves it; the getters return None on a follower."""
-
-    def __init__(
-        self,
-        get_tracker: Callable[[], ImageTracker | None],
-        get_judge: Callable[[], ImageJudge | None],
-        get_copies: Callable[[], CopyLoop | None],
-    ) -> None:
-        self._get_copies = get_copies
-        self._get_judge = get_judge
-        self._get_tracker = get_tracker
-
-    async def Report(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
-        """Apply the caller's report. Errors: NoSession, NotLeader, InvalidArgument."""
-        self._require_tracker().report(caller().node_id, _decode(request, ImageReport))
-        return ImagesResponse()
-
-    async def Resolve(self, request: ApiValue, context: ServerCall) -> ApiValue:
-        """Return the local image with a name. Errors: NotLeader, InvalidArgument."""
-        return _encode(await self._require_tracker().resolve(_decode(request, ImageQuery)))
-
-    async def Locate(self, request: ApiValue, context: ServerCall) -> ApiValue:
-        """Return the caller's source for a blob. Errors: Forbidden, NotLeader, InvalidArgument."""
-        query = _decode(request, SourceQuery)
-        return _encode(await self._require_tracker().locate(caller().node_id, query))
-
-    async def ListNeeds(self, request: ApiValue, context: ServerCall) -> ApiValue:
-        """Return how much the caller needs each image. Errors: NotLeader, InvalidArgument."""
-        if (judge := self._get_judge()) is None:
-            raise NotLeader
-        return _encode(await judge.list_needs(caller().node_id, _decode(request, NeedQuery)))
-
-    async def EndPull(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
-        """Record the end of the caller's pull. Errors: NotLeader, InvalidArgument."""
-        self._require_tracker().end_pull(caller().node_id, _decode(request, ImageGrant))
-        return ImagesResponse()
-
-    def Watch(self, request: ImagesWatchRequest, context: ServerCall) -> FeedResponse[KeepOrders]:
-        """Stream the images that the caller must keep. Errors: NoSession, NotLeader."""
-        feed = self._require_copies().feeds.open(caller().node_id, request.session_id)
-        return FeedResponse(feed, lambda orders: [_encode(orders)])
-
-    async def ReportFailedCopy(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
-        """Record that the caller could not fetch an image. Errors: NotLeader, InvalidArgument."""
-        self._require_copies().record_failure(caller().node_id, _decode(request, FailedCopy))
-        return ImagesResponse()
-
-    def _require_copies(self) -> CopyLoop:
-        if (copies := self._get_copies()) is None:
-            raise NotLeader
-        return copies
-
-    def _require_tracker(self) -> ImageTracker:
-        if (tracker := self._get_tracker()) is None:
-            raise NotLeader
-        return tracker
+async def report(term: Term, caller: Caller, request: ImageReport) -> None:
+    """Apply the caller's report. Errors: NoSession, InvalidArgument."""
+    term.get(ImageTracker).report(caller.node_id, request)
 
 
-def _decode(value: ApiValue, message_type: type[T]) -> T:
-    try:
-        return msgspec.msgpack.decode(value.msgpack, type=message_type)
-    except msgspec.MsgspecError as error:
-        raise InvalidArgument(f"invalid {message_type.__name__}: {error}") from error
+async def resolve(term: Term, caller: Caller, request: ImageQuery) -> ReportedImage | None:
+    """Return the local image with a name."""
+    return await term.get(ImageTracker).resolve(request)
 
 
-def _encode(message: object) -> ApiValue:
-    return ApiValue(version=1, msgpack=msgspec.msgpack.encode(message))
+async def locate(term: Term, caller: Caller, request: SourceQuery) -> SourceReply:
+    """Return the caller's source for a blob. Errors: Forbidden."""
+    return await term.get(ImageTracker).locate(caller.node_id, request)
+
+
+async def list_needs(term: Term, caller: Caller, request: NeedQuery) -> list[ImageNeed]:
+    """Return how much the caller needs each image."""
+    return await term.get(ImageJudge).list_needs(caller.node_id, request)
+
+
+async def end_pull(term: Term, caller: Caller, request: ImageGrant) -> None:
+    """Record the end of the caller's pull."""
+    term.get(ImageTracker).end_pull(caller.node_id, request)
+
+
+def watch(term: Term, caller: Caller, request: ImagesWatchRequest) -> FeedResponse[KeepOrders]:
+    """Stream the images that the caller must keep. Errors: NoSession."""
+    feed = term.get(CopyLoop).feeds.open(caller.node_id, request.session_id)
+    return FeedResponse(feed, lambda orders: [orders])
+
+
+async def record_failed_copy(term: Term, caller: Caller, request: FailedCopy) -> None:
+    """Record that the caller could not fetch an image."""
+    term.get(CopyLoop).record_failure(caller.node_id, request)
+
+
+HANDLERS: Final = (
+    on_leader(calls.REPORT_IMAGES, report),
+    on_leader(calls.RESOLVE_IMAGE, resolve),
+    on_leader(calls.LOCATE_IMAGE, locate),
+    on_leader(calls.LIST_IMAGE_NEEDS, list_needs),
+    on_leader(calls.END_PULL, end_pull),
+    on_leader(calls.WATCH_KEPT_IMAGES, watch),
+    on_leader(calls.REPORT_FAILED_COPY, record_failed_copy),
+)

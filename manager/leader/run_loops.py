@@ -7,8 +7,9 @@ from typing import Protocol
 
 import structlog
 
+from manager.loops.term import Term
 from skep.api.errors import Unavailable
-from skep.process.supervisor import Loops, LoopSupervisor
+from skep.process.supervisor import LoopSupervisor
 from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
@@ -26,16 +27,8 @@ class LeadershipTerms(Protocol):
         ...
 
 
-class TermLoops:
-    """The loops of one leadership term, and a `close` callback for when the term ends."""
-
-    def __init__(self, loops: Loops, close: Callable[[], None]) -> None:
-        self.loops = loops
-        self.close = close
-
-
 async def run_leader_loops(
-    terms: LeadershipTerms, start_term: Callable[[], TermLoops], supervisor: LoopSupervisor
+    terms: LeadershipTerms, start_term: Callable[[], Term], supervisor: LoopSupervisor
 ) -> None:
     """Run the leader's loops whenever this manager is the leader, until cancelled.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -11,8 +11,9 @@ from functools import partial
 from starlette.types import ASGIApp
 
 from manager.access.source import follow_access_changes
-from manager.leader.run_loops import TermLoops, run_leader_loops
+from manager.leader.run_loops import run_leader_loops
 from manager.lifecycle.gc_tuning import collect_after_terms
+from manager.loops.term import Term
 from manager.overload.monitor import LoadMonitor
 from manager.raft.node import RaftNode
 from manager.raft.proposals import Proposer
@@ -42,6 +43,7 @@ from skep.process.clock import Clock
 from skep.process.supervisor import Loop, LoopSupervisor
 from skep.process.tasks import finish_in_thread, wait_first
 from skep.transport.channel import Channel
+from skep.transport.server import RpcServer
 
 _TRANSFER_TIMEOUT_S = 1.5
 # How long a removed manager keeps running. This gives the node's daemon time to stop it after a
@@ -86,8 +88,8 @@ class ManagerComponents:
     open_channel: Callable[[str], Channel]
     app: ASGIApp
     enforcer: PolicyEnforcer
-    grpc_services: Mapping[str, object]
-    start_term: Callable[[], TermLoops]
+    add_rpc_methods: Callable[[RpcServer], None]
+    start_term: Callable[[], Term]
     keep_history: Loop
 
     @property
@@ -117,7 +119,9 @@ class ManagerComponents:
                     group.create_task(self._exit_when_removed()),
                 ]
                 # Serve gRPC before joining, so that the leader can send this member the Raft log.
-                async with serve_grpc(self.grpc_services, self.options.listen, self.tls, self.load):
+                async with serve_grpc(
+                    self.add_rpc_methods, self.options.listen, self.tls, self.load
+                ):
                     await wait_first(self._join_or_init_cluster(), stop.wait())
                     if not stop.is_set():
                         await serve_api(self.app)

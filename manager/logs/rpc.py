@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
+from typing import Final
 
-from manager.caller import caller
+from manager.caller import Caller
+from manager.feature import on_leader, upload_on_leader
 from manager.logs.broker import LogBroker, PublishedLogs
 from manager.logs.core.selection import LogSelector
-from manager.raft.proposals import NotLeader
+from manager.loops.term import Term
 from manager.tunnel.broker import DialMessage, NodeBroker, Order
+from protos import calls
 from protos.log_options import (
     from_wire,
     kept_from_wire,
@@ -23,63 +26,51 @@ from protos.skep.v1.logs_pb2 import (
     LogsOrder,
     LogsPiece,
     LogsPublishRequest,
-    LogsPublishResponse,
     LogsRequest,
 )
 from skep.api.types.logs import LogPosition
-from skep.transport.server import FeedResponse, ServerCall
+from skep.transport.server import FeedResponse
 
 # Larger than the log broker's buffer for one reader, so that a chunk of output and its log
 # positions normally fit in one message.
 _MAX_MESSAGE_BYTES = 2 << 20
 
 
-class LogsService:
-    """Serves only on the leader; the getters return None on a follower."""
+async def read(term: Term, caller: Caller, request: LogsRequest) -> AsyncIterator[LogsPiece]:
+    """Send the requested logs."""
+    selector = LogSelector(
+        frozenset(request.service_ids),
+        frozenset(request.task_ids),
+        kept_from_wire(request.kept),
+        frozenset(request.kept_node_ids),
+    )
+    start_positions = positions_from_wire(request.positions)
+    chunks = term.get(LogBroker).read(selector, from_wire(request.options), start_positions)
+    async for chunk in chunks:
+        data, positions = chunk.data, positions_to_wire(chunk.positions)
+        for start in range(0, len(data), _MAX_MESSAGE_BYTES):
+            is_last = start + _MAX_MESSAGE_BYTES >= len(data)
+            part = data[start : start + _MAX_MESSAGE_BYTES]
+            yield LogsPiece(data=part, positions=positions if is_last else [])
 
-    def __init__(
-        self, get_broker: Callable[[], LogBroker | None], get_nodes: Callable[[], NodeBroker | None]
-    ) -> None:
-        self._get_nodes = get_nodes
-        self._get_broker = get_broker
 
-    async def Read(self, request: LogsRequest, context: ServerCall) -> AsyncIterator[LogsPiece]:
-        """Send the requested logs. Errors: NotLeader."""
-        selector = LogSelector(
-            frozenset(request.service_ids),
-            frozenset(request.task_ids),
-            kept_from_wire(request.kept),
-            frozenset(request.kept_node_ids),
-        )
-        start_positions = positions_from_wire(request.positions)
-        chunks = self._require_broker().read(selector, from_wire(request.options), start_positions)
-        async for chunk in chunks:
-            data, positions = chunk.data, positions_to_wire(chunk.positions)
-            for start in range(0, len(data), _MAX_MESSAGE_BYTES):
-                is_last = start + _MAX_MESSAGE_BYTES >= len(data)
-                part = data[start : start + _MAX_MESSAGE_BYTES]
-                yield LogsPiece(data=part, positions=positions if is_last else [])
+def watch_orders(term: Term, caller: Caller, request: LogsListenRequest) -> FeedResponse[Order]:
+    """Stream log and dial requests to the caller's node. Errors: NoSession."""
+    nodes = term.get(NodeBroker)
+    orders = nodes.listen(caller.node_id, request.session_id, can_dial=request.can_dial)
+    return FeedResponse(orders, _order_to_wire)
 
-    def Listen(self, request: LogsListenRequest, context: ServerCall) -> FeedResponse[Order]:
-        """Stream log and dial requests to the caller's node. Errors: NoSession, NotLeader."""
-        nodes = self._get_nodes()
-        if nodes is None:
-            raise NotLeader
-        orders = nodes.listen(caller().node_id, request.session_id, can_dial=request.can_dial)
-        return FeedResponse(orders, _order_to_wire)
 
-    async def Publish(
-        self, requests: AsyncIterator[LogsPublishRequest], context: ServerCall
-    ) -> LogsPublishResponse:
-        """Receive log output from the caller's node. Errors: SubscriptionClosed, NotLeader."""
-        await self._require_broker().publish(caller().node_id, _decode_published_logs(requests))
-        return LogsPublishResponse()
+async def publish(term: Term, caller: Caller, requests: AsyncIterator[LogsPublishRequest]) -> None:
+    """Receive log output from the caller's node. Errors: SubscriptionClosed."""
+    await term.get(LogBroker).publish(caller.node_id, _decode_published_logs(requests))
 
-    def _require_broker(self) -> LogBroker:
-        broker = self._get_broker()
-        if broker is None:
-            raise NotLeader
-        return broker
+
+HANDLERS: Final = (
+    on_leader(calls.READ_LOGS, read),
+    on_leader(calls.WATCH_ORDERS, watch_orders),
+    upload_on_leader(calls.PUBLISH_LOGS, publish),
+)
 
 
 def _order_to_wire(message: Order) -> Iterator[LogsOrder]:

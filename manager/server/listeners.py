@@ -7,7 +7,7 @@ import errno
 import os
 import resource
 import signal
-from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
@@ -83,17 +83,13 @@ def listen_on_health_port(address: str) -> list[Listener]:
 
 @asynccontextmanager
 async def serve_grpc(
-    services: Mapping[str, object], address: str, tls_state: TlsState, load: LoadMonitor
+    add_methods: Callable[[RpcServer], None], address: str, tls_state: TlsState, load: LoadMonitor
 ) -> AsyncIterator[None]:
-    """Serve peers and agents on host:port while the block runs. Errors: CannotListen.
-
-    services:  maps each fully qualified service name to its servicer.
-    """
+    """Serve peers and agents on host:port while the block runs. Errors: CannotListen."""
     server = RpcServer(
         tls_state.tls.get_context, tls_state.interceptor.intercept, load.record_handshake_wait
     )
-    for service, servicer in services.items():
-        server.add_service(service, servicer)
+    add_methods(server)
     # Raise the soft limit (usually 1,024), because each agent connection uses a file descriptor.
     _, file_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (file_limit, file_limit))

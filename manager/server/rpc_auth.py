@@ -1,7 +1,7 @@
 """Authentication and authorization for the manager's gRPC server.
 
 The interceptor sees every call. The client certificate identifies the caller; the method's row in
-`ROLES_BY_METHOD` lists the permitted roles. Unlisted methods are denied.
+`protos/calls.py` lists the permitted roles. Unlisted methods are denied.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ import structlog
 
 from manager.caller import current_caller
 from manager.raft.transport.interface import NodeRemoved
-from skep.api.errors import Forbidden
+from protos.call import Callers, NotAllowed
+from protos.calls import METHODS
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.errors import BadCertificate
 from skep.pki.ssl_context import get_peer_chain, get_verified_chain
@@ -23,70 +24,12 @@ from skep.transport.server import ServerCall, ServerConnection
 
 log = structlog.get_logger(__name__)
 
-_MANAGERS = frozenset({CertificateRole.MANAGER})
-_NODES = frozenset({CertificateRole.MANAGER, CertificateRole.WORKER})
-_ALL = frozenset(CertificateRole)
-
-ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
-    "/skep.v1.Raft/Step": _MANAGERS,
-    "/skep.v1.Raft/SendSnapshot": _MANAGERS,
-    "/skep.v1.Membership/Join": _MANAGERS,
-    "/skep.v1.Membership/Leave": _MANAGERS,
-    "/skep.v1.Membership/Resolve": _MANAGERS,
-    "/skep.v1.Membership/List": _MANAGERS,
-    "/skep.v1.Control/Forward": _MANAGERS,
-    "/skep.v1.Control/Status": _MANAGERS,
-    "/skep.v1.History/Exchange": _MANAGERS,
-    "/skep.v1.Dispatcher/Session": _NODES,
-    "/skep.v1.Dispatcher/Heartbeat": _NODES,
-    "/skep.v1.Dispatcher/Ping": _NODES,
-    "/skep.v1.Dispatcher/Pause": _NODES,
-    "/skep.v1.Dispatcher/Leave": _NODES,
-    "/skep.v1.Dispatcher/Assignments": _NODES,
-    "/skep.v1.Dispatcher/UpdateTaskStatus": _NODES,
-    "/skep.v1.Dispatcher/ReportHealth": _NODES,
-    "/skep.v1.Volumes/Watch": _NODES,
-    "/skep.v1.Volumes/Report": _NODES,
-    "/skep.v1.Volumes/ReportInventory": _NODES,
-    "/skep.v1.Images/Report": _NODES,
-    "/skep.v1.Images/Resolve": _MANAGERS,
-    "/skep.v1.Images/Locate": _NODES,
-    "/skep.v1.Images/ListNeeds": _NODES,
-    "/skep.v1.Images/EndPull": _NODES,
-    "/skep.v1.Images/Watch": _NODES,
-    "/skep.v1.Images/ReportFailedCopy": _NODES,
-    "/skep.v1.Logs/Read": _MANAGERS,
-    "/skep.v1.Logs/Listen": _NODES,
-    "/skep.v1.Logs/Publish": _NODES,
-    "/skep.v1.Tunnel/OrderDial": _MANAGERS,
-    "/skep.v1.Tunnel/Connect": _NODES,
-    "/skep.v1.Relay/Connect": _NODES,
-    "/skep.v1.Overlay/Watch": _NODES,
-    "/skep.v1.Overlay/Confirm": _NODES,
-    "/skep.v1.Overlay/Report": _NODES,
-    "/skep.v1.Overlay/Settled": _NODES,
-    "/skep.v1.Overlay/Attach": _NODES,
-    "/skep.v1.Overlay/Keep": _NODES,
-    "/skep.v1.Overlay/RenewKeys": _NODES,
-    "/skep.v1.WireGuard/Watch": _NODES,
-    "/skep.v1.WireGuard/Report": _NODES,
-    "/skep.v1.Access/Watch": _NODES,
-    "/skep.v1.Access/Confirm": _NODES,
-    "/skep.v1.ApiPort/Sign": _NODES,
-    "/skep.v1.ApiPort/Report": _NODES,
-    "/skep.v1.Identity/IssueToken": _NODES,
-    "/skep.v1.CA/GetRootCertificate": _ALL,
-    "/skep.v1.CA/GetSourceAddress": _ALL,
-    "/skep.v1.CA/IssueNodeCertificate": _ALL,
-    "/skep.v1.CA/NodeCertificateStatus": _ALL,
-    "/skep.v1.CA/GetUnlockKey": _MANAGERS,
-    "/skep.v1.CA/AdoptUnlockKey": _MANAGERS,
+_ROLES = {
+    Callers.MANAGERS: frozenset({CertificateRole.MANAGER}),
+    Callers.NODES: frozenset({CertificateRole.MANAGER, CertificateRole.WORKER}),
+    Callers.ANYONE: frozenset(CertificateRole),
 }
-"""Full method name → the roles that may call it."""
-
-
-class NotAllowed(Forbidden):
-    """The caller's role may not call the method."""
+ROLES_BY_METHOD = {path: _ROLES[method.callers] for path, method in METHODS.items()}
 
 
 class NodeLookup(Protocol):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, suppress
+from typing import Final
 
-import msgspec
-
-from manager.caller import caller
+from manager.caller import Caller
+from manager.feature import FeatureEnv, on_any_manager
 from manager.inventory.reports import store_report
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import TASKS, VOLUMES
@@ -15,44 +15,38 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore
 from manager.volumes.core.publications import apply_report, list_assigned_volumes
-from protos.skep.v1.dispatcher_pb2 import ApiValue, VolumesReportResponse, VolumesWatchRequest
-from skep.api.errors import InvalidArgument
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import VolumesWatchRequest
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
-from skep.api.types.node_volumes import InventoryReport
-from skep.transport.server import ServerCall
+from skep.api.types.node_volumes import InventoryReply, InventoryReport
 
 
-class VolumesService:
-    """Serves each node only the publications on that node."""
+async def watch(
+    env: FeatureEnv, caller: Caller, request: VolumesWatchRequest
+) -> AsyncIterator[list[AssignedVolume]]:
+    """Send the caller its own publications after each change. Errors: Unavailable."""
+    async with aclosing(watch_volumes(env.store, caller.node_id)) as feed:
+        async for volumes in feed:
+            yield volumes
 
-    def __init__(self, store: ReplicatedStore) -> None:
-        self._store = store
 
-    async def Watch(
-        self, request: VolumesWatchRequest, context: ServerCall
-    ) -> AsyncIterator[ApiValue]:
-        """Send the caller its publications after each change. Errors: Unavailable."""
-        async with aclosing(watch_volumes(self._store, caller().node_id)) as feed:
-            async for volumes in feed:
-                yield ApiValue(version=1, msgpack=msgspec.msgpack.encode(volumes))
+async def report_publication(env: FeatureEnv, caller: Caller, request: VolumeReport) -> None:
+    """Store the caller's report on a publication. Errors: Unavailable."""
+    await store_publication_report(env.store, caller.node_id, request)
 
-    async def Report(self, request: ApiValue, context: ServerCall) -> VolumesReportResponse:
-        """Store the caller's report on a publication. Errors: InvalidArgument, Unavailable."""
-        try:
-            report = msgspec.msgpack.decode(request.msgpack, type=VolumeReport)
-        except msgspec.MsgspecError as error:
-            raise InvalidArgument(f"invalid report on a volume: {error}") from error
-        await store_publication_report(self._store, caller().node_id, report)
-        return VolumesReportResponse()
 
-    async def ReportInventory(self, request: ApiValue, context: ServerCall) -> ApiValue:
-        """Store the caller's named volumes. Errors: InvalidArgument, NoSuchNode, Unavailable."""
-        try:
-            report = msgspec.msgpack.decode(request.msgpack, type=InventoryReport)
-        except msgspec.MsgspecError as error:
-            raise InvalidArgument(f"invalid report of volumes: {error}") from error
-        reply = await store_report(self._store, caller().node_id, report)
-        return ApiValue(version=1, msgpack=msgspec.msgpack.encode(reply))
+async def report_inventory(
+    env: FeatureEnv, caller: Caller, request: InventoryReport
+) -> InventoryReply:
+    """Store the caller's named volumes. Errors: InvalidArgument, NoSuchNode, Unavailable."""
+    return await store_report(env.store, caller.node_id, request)
+
+
+HANDLERS: Final = (
+    on_any_manager(calls.WATCH_VOLUMES, watch),
+    on_any_manager(calls.REPORT_VOLUME, report_publication),
+    on_any_manager(calls.REPORT_INVENTORY, report_inventory),
+)
 
 
 async def watch_volumes(

@@ -11,7 +11,7 @@ import structlog
 
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
-from skep.process.tasks import cancel, first_error, unwrap_group
+from skep.process.tasks import cancel, first_error, unwrap_group, wait_forever
 
 log = structlog.get_logger(__name__)
 
@@ -84,13 +84,14 @@ class LoopSupervisor:
             run = self._run_attempt(attempt, loops[attempt.name])
             attempts[asyncio.create_task(run, name=attempt.name)] = attempt
 
+        if not loops:
+            await wait_forever()
         try:
             for name in loops:
                 start(_Attempt(name, self._clock.now_s()))
                 await asyncio.sleep(0)  # stagger the starts: many loops begin with a long read
             while True:
-                waits = [*attempts] or [asyncio.get_running_loop().create_future()]
-                await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait(attempts, return_when=asyncio.FIRST_COMPLETED)
                 for task in [task for task in attempts if task.done()]:
                     # A loop ends as cancelled if it awaits a call on a gRPC channel that closes.
                     error = None if task.cancelled() else task.result()

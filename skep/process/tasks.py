@@ -7,7 +7,7 @@ import contextvars
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Never, ParamSpec, TypeVar
 
 T = TypeVar("T")
 OtherT = TypeVar("OtherT")
@@ -106,6 +106,12 @@ def _retrieve_exception(task: asyncio.Future[Any]) -> None:
     """Keep asyncio from logging "exception was never retrieved"."""
     if not task.cancelled():
         task.exception()
+
+
+async def wait_forever() -> Never:
+    """Wait until cancelled."""
+    while True:
+        await asyncio.get_running_loop().create_future()
 
 
 def resolve_future(future: asyncio.Future[None]) -> None:

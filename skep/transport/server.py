@@ -78,9 +78,9 @@ class RpcServer:
         self._tasks: set[asyncio.Task[None]] = set()
         self._idle = Notifier()
 
-    def add_method(self, method: RpcMethod, handler: Handler) -> None:
-        """Register the handler for a method."""
-        is_async = iscoroutinefunction(handler) or isasyncgenfunction(handler)
+    def add_method(self, method: RpcMethod, handler: Handler, *, is_async: bool = False) -> None:
+        """Register a method's handler. Set `is_async` for a wrapper of an async function."""
+        is_async = is_async or iscoroutinefunction(handler) or isasyncgenfunction(handler)
         self.handlers[method.path] = (method, handler, is_async or method.has_request_stream)
 
     def add_service(self, service: str, servicer: object) -> None:

@@ -15,7 +15,6 @@ from manager.dispatcher.core.assign import AssignedObject, AssignmentChange, Ass
 from manager.dispatcher.loop import DispatchLoop
 from manager.health.core.partitions import PartitionTracker
 from manager.health.loop import track_partitioned_nodes
-from manager.leader.service_loops import record_rollout_series
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
 from manager.orchestrator.cron_jobs import CronJobLoop
@@ -28,6 +27,7 @@ from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
 from manager.rollouts.collector import RolloutCollector
+from manager.rollouts.feature import record_rollout_series
 from manager.rollouts.loop import RolloutLoop
 from manager.rollouts.notifications.loop import NotificationLoop
 from manager.rollouts.result_loop import RolloutResultLoop

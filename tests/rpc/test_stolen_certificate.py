@@ -23,15 +23,14 @@ from agent.ports.dispatcher import (
 )
 from manager.allocator.network_keys import NetworkKeyLoop
 from manager.dispatcher.agent_sessions import NoSession
-from manager.dispatcher.overlay_rpc import OverlayRpcService
 from manager.dispatcher.overlays import OverlayLoop
-from manager.dispatcher.rpc import DispatcherService
+from manager.features import FEATURES
 from manager.logs.broker import LogBroker, SubscriptionClosed
 from manager.logs.core.selection import LogSelector
-from manager.logs.rpc import LogsService
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
+from manager.server.rpc_handlers import add_handlers
 from manager.state.objects.task import Task
 from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import Forbidden, Internal, InvalidArgument
@@ -43,6 +42,8 @@ from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from skep.pki.certificates import CertificateRole, Identity
+from skep.transport.server import RpcServer
+from tests.fakes.features_env import begin_term, create_features_env
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.rpc.servers import build_server, serve_on_loopback
@@ -92,9 +93,8 @@ async def harness() -> AsyncIterator[Harness]:
         credentials = authority.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(
             root
         )
-        server = build_server(
-            CLUSTER, credentials, members, _build_services(cluster, broker, nodes)
-        )
+        server = build_server(CLUSTER, credentials, members, {})
+        _add_handlers(server, cluster, broker, nodes)
         address = await stack.enter_async_context(serve_on_loopback(server))
         stolen = authority.issue(Identity("w2", CertificateRole.WORKER, CLUSTER)).credentials(root)
         thief = GrpcDispatchers().connect(address, stolen)
@@ -115,20 +115,16 @@ async def _create_service_with_secret(cluster: ServiceCluster) -> str:
     return await cluster.create(ServiceSpec(Name="keeper", TaskTemplate=task))
 
 
-def _build_services(
-    cluster: ServiceCluster, broker: LogBroker, nodes: NodeBroker
-) -> dict[str, object]:
+def _add_handlers(
+    server: RpcServer, cluster: ServiceCluster, broker: LogBroker, nodes: NodeBroker
+) -> None:
     overlays = OverlayLoop(cluster.store, cluster.clock, cluster.sessions)
     keys = NetworkKeyLoop(cluster.store, cluster.clock, lambda: 0, lambda: bytes(32))
-    return {
-        "skep.v1.Dispatcher": DispatcherService(
-            lambda: cluster.sessions, lambda: cluster.dispatch, lambda: None
-        ),
-        "skep.v1.Logs": LogsService(lambda: broker, lambda: nodes),
-        "skep.v1.Overlay": OverlayRpcService(
-            lambda: overlays, lambda: keys, GatewayReports, cluster.store, cluster.clock
-        ),
-    }
+    env = create_features_env(cluster.store, cluster.clock)
+    begin_term(
+        env, (cluster.sessions, cluster.dispatch, broker, nodes, overlays, keys, GatewayReports())
+    )
+    add_handlers(server, (handler for feature in FEATURES for handler in feature.handlers), env)
 
 
 async def test_session_id_of_another_node_is_rejected(harness: Harness) -> None:

@@ -8,21 +8,35 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any
 
+from manager.access import feature as access
+from manager.allocator import feature as allocator
+from manager.autoscale import feature as autoscale
 from manager.autoscale.loop import AutoscaleLoop
 from manager.data.backups.loop import BackupLoop
 from manager.data.drivers import create_drivers
 from manager.data.operations.loop import OperationLoop
+from manager.dispatcher import feature as dispatcher
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.loop import DispatchLoop
 from manager.dispatcher.overlays import OverlayLoop
-from manager.leader.service_loops import create_service_loops
+from manager.feature import ManagerFeature
+from manager.features import start_term
+from manager.health import feature as health
+from manager.loops.term import Term
+from manager.orchestrator import feature as orchestrator
 from manager.reporting.traffic_verdicts import TrafficVerdicts
+from manager.rollouts import feature as rollouts
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.collector import RolloutCollector
+from manager.runs import feature as runs
 from manager.runs.loop import OneOffLoop
-from manager.secrets.sources import SourceLoopEnv, create_source_loops
+from manager.scheduler import feature as scheduler
+from manager.scheduler.feature import LocalDigests
+from manager.secrets import feature as secrets
+from manager.secrets.feature import SecretClients
+from manager.stacks import feature as stacks
 from manager.state.replicated_store import ReplicatedStore
+from tests.fakes.features_env import create_features_env
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster
@@ -31,6 +45,22 @@ from tests.fakes.vault import FakeVault
 from tests.stateful.virtual_time import VirtualLoop
 
 _COMMIT_S = 0.002
+_FEATURES = [
+    module.FEATURE
+    for module in (
+        dispatcher,
+        access,
+        runs,
+        secrets,
+        health,
+        orchestrator,
+        allocator,
+        scheduler,
+        rollouts,
+        autoscale,
+        stacks,
+    )
+]
 
 
 class SlowLog(FakeProposer):
@@ -66,42 +96,42 @@ class Leader(SmallCluster):
     def lead(self) -> None:
         """Start the loops."""
         store, clock = self.store, self.clock
-        self.sessions = AgentSessions("m1", store, clock, is_host_up=self.is_host_up)
-        self.dispatch = DispatchLoop(store, clock, self.sessions)
-        self.overlays = OverlayLoop(store, clock, self.sessions)
-        self.reports = GatewayReports()
-        collector = RolloutCollector(self.reports, self.sessions.connections, CheckResultCache())
-        self.env = replace(self.env, rollout_collector=lambda: collector)
-        self.verdicts = TrafficVerdicts()
-        loops = create_service_loops(
+        env = create_features_env(
             store,
             clock,
-            self.metrics,
-            collector,
-            self.tunnels.open,
-            self.sessions.health,
-            self.verdicts,
-            lambda digest: self.is_local_digest(digest),  # noqa: PLW0108 - tests replace it later
+            unreachable_managers=tuple,
+            is_host_up=self.is_host_up,
+            metrics_provider=self.metrics,
+            open_stream=self.tunnels.open,
+            create_secret_clients=lambda *_: {"vault": self.vault},
         )
-        autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)
-        self.env = replace(self.env, scaling_evaluations=lambda: autoscaling.evaluations)
-        self._spawn(autoscaling.run())
-        one_offs = OneOffLoop(store, clock)
-        self.env = replace(self.env, renew_one_off=lambda: one_offs.renew)
-        self._spawn(one_offs.run())
+        self._term = term = start_term(
+            env, (ManagerFeature(start_term=self._add_hooks), *_FEATURES)
+        )
+        self.sessions, self.dispatch = term.get(AgentSessions), term.get(DispatchLoop)
+        self.overlays, self.reports = term.get(OverlayLoop), term.get(GatewayReports)
+        self.env = replace(
+            self.env,
+            rollout_collector=lambda: term.get(RolloutCollector),
+            scaling_evaluations=lambda: term.get(AutoscaleLoop).evaluations,
+            renew_one_off=lambda: term.get(OneOffLoop).renew,
+            secret_clients=lambda: term.get(SecretClients).by_source,
+        )
         if self.tunnels.take_step is not None:
             self._spawn(OperationLoop(store, clock, self.tunnels.open, create_drivers()).run())
             self._spawn(BackupLoop(store, clock).run())
-        clients = {"vault": self.vault}
-        self.env = replace(self.env, secret_clients=lambda: clients)
-        loops |= create_source_loops(SourceLoopEnv(store, clock, self.dispatch, clients))
-        for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
+        for loop in term.loops.values():
             self._spawn(loop())
+
+    def _add_hooks(self, term: Term, _env: object) -> None:
+        """Stand in for the features that do not run here."""
+        self.verdicts = term.add(TrafficVerdicts())
+        term.add(LocalDigests(lambda digest: self.is_local_digest(digest)))  # noqa: PLW0108 - tests replace it later
 
     async def stop(self) -> None:
         """End the term; a change that is not committed yet is lost."""
         self.check()
-        self.sessions.close()
+        self._term.close()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -13,8 +13,9 @@ import pytest
 from manager.caller import current_caller
 from manager.dispatcher.agent_sessions import AgentSessions, NoSession
 from manager.dispatcher.core.session_info import WeightedPeer, build_cluster_info
-from manager.dispatcher.rpc import DispatcherService
+from manager.dispatcher.rpc import HANDLERS
 from manager.raft.proposals import NotLeader
+from manager.server.rpc_handlers import add_handlers
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import ManagerMember, Node
 from protos.skep.v1.dispatcher_pb2 import (
@@ -34,8 +35,9 @@ from skep.api.swarm_errors import NoLeader
 from skep.api.types.connections import ConnectionCount as Count
 from skep.api.types.nodes import NodeDescription
 from skep.pki.certificates import CertificateRole, Identity
-from skep.transport.server import FeedResponse
+from skep.transport.server import FeedResponse, RpcServer
 from tests.fakes.clock import FakeClock
+from tests.fakes.features_env import begin_term, create_features_env
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 DESCRIPTION = ApiValue(version=1, msgpack=msgspec.msgpack.encode(NodeDescription(Hostname="box")))
@@ -46,9 +48,28 @@ def context(peer: str = "10.9.8.7") -> Any:
     return SimpleNamespace(connection=SimpleNamespace(peer_host=peer))
 
 
-def _create_dispatcher(cluster: SmallCluster) -> tuple[DispatcherService, AgentSessions]:
+class Dispatcher:
+    """Calls the dispatcher's handlers as the server does, with encoded requests."""
+
+    def __init__(self, cluster=None, sessions=None, leader=None) -> None:
+        env = create_features_env(cluster and cluster.store, FakeClock(), get_leader=lambda: leader)
+        if sessions is not None:
+            begin_term(env, [sessions])
+        self._server = RpcServer(None, None)
+        add_handlers(self._server, HANDLERS, env)
+
+    def __getattr__(self, name: str):
+        method, handler, _ = self._server.handlers[f"/skep.v1.Dispatcher/{name}"]
+        return lambda request, call: _call(method, handler, request, call)
+
+
+def _call(method, handler, request, call):
+    return handler(method.decode_request(request.SerializeToString()), call)
+
+
+def _create_dispatcher(cluster: SmallCluster) -> tuple[Dispatcher, AgentSessions]:
     sessions = AgentSessions("m1", cluster.store, FakeClock())
-    return DispatcherService(lambda: sessions, lambda: None, lambda: None), sessions
+    return Dispatcher(cluster, sessions), sessions
 
 
 def _call_as(node_id: str) -> None:
@@ -63,7 +84,7 @@ async def _first(session: Awaitable[Any]) -> SessionMessage:
     return result
 
 
-def _session(dispatcher: DispatcherService, call: Any, **request: Any) -> Awaitable[Any]:
+def _session(dispatcher: Dispatcher, call: Any, **request: Any) -> Awaitable[Any]:
     return dispatcher.Session(SessionRequest(**{"description": DESCRIPTION, **request}), call)
 
 
@@ -71,7 +92,7 @@ async def test_probe_names_the_leader_and_registers_nothing() -> None:
     async with small_cluster(workers=1) as cluster:
         sessions = AgentSessions("m1", cluster.store, FakeClock())
         leader = WeightedPeer("m1", "10.0.0.1:2377", 1)
-        dispatcher = DispatcherService(lambda: sessions, lambda: None, lambda: leader)
+        dispatcher = Dispatcher(cluster, sessions, leader)
         _call_as("w1")
 
         message = await _first(_session(dispatcher, context(), is_probe=True))
@@ -169,7 +190,8 @@ async def test_heartbeat_reports_connection_counts_and_returns_the_counted_servi
 
 async def test_follower_redirects_agents_to_the_leader() -> None:
     leader = WeightedPeer("m7", "10.0.0.7:2377", 4)
-    dispatcher = DispatcherService(lambda: None, lambda: None, lambda: leader)
+    dispatcher = Dispatcher(leader=leader)
+    _call_as("w1")
 
     message = await _first(_session(dispatcher, context()))
 
@@ -181,7 +203,8 @@ async def test_follower_redirects_agents_to_the_leader() -> None:
 
 
 async def test_session_fails_without_a_leader() -> None:
-    dispatcher = DispatcherService(lambda: None, lambda: None, lambda: None)
+    dispatcher = Dispatcher()
+    _call_as("w1")
 
     with pytest.raises(NoLeader):
         await _first(_session(dispatcher, context()))

@@ -10,6 +10,7 @@ from joserfc import jwt
 from joserfc.jwk import KeySet
 from msgspec.structs import replace
 
+from manager.caller import Caller
 from manager.identity import rpc
 from manager.identity.core.claims import TokenRefused
 from manager.identity.core.documents import build_key_set
@@ -23,8 +24,8 @@ from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretReference, SecretSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
-from skep.pki.certificates import CertificateRole, Identity
 from skep.vault.core.settings import VaultSettings
+from tests.fakes.features_env import create_features_env
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
 
 TASK = Task(
@@ -40,8 +41,7 @@ TASK = Task(
 
 
 @pytest.fixture
-async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[SmallCluster]:
-    monkeypatch.setattr(rpc, "caller", lambda: Identity("w1", CertificateRole.WORKER, "c1"))
+async def cluster() -> AsyncIterator[SmallCluster]:
     async with small_cluster(workers=2) as cluster:
         yield cluster
 
@@ -53,7 +53,8 @@ async def request_token(
         await cluster.store.update(lambda tx: tx.tasks.create(task))
 
     request = IssueTokenRequest(task_id="t1", audience=audience, lifetime_s=lifetime_s)
-    return await rpc.IdentityService(cluster.store, read_barrier).IssueToken(request, None)
+    env = create_features_env(cluster.store, None, read_barrier=read_barrier)
+    return await rpc.sign_token(env, Caller("w1"), request)
 
 
 async def test_token_names_its_task_and_verifies_with_the_published_keys(

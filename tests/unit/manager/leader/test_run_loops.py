@@ -6,12 +6,20 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from manager.leader.run_loops import TermLoops, run_leader_loops
+from manager.leader.run_loops import run_leader_loops
+from manager.loops.term import Term
 from manager.raft.proposals import NotDone
 from skep.process.supervisor import LoopSupervisor
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.support.waiting import until
+
+
+def create_term(loop, on_close) -> Term:
+    term = Term(store=None, clock=None)
+    term.add_loop("loop", loop)
+    term.on_close(on_close)
+    return term
 
 
 class FakeTerms:
@@ -46,8 +54,8 @@ class LeaderHarness:
         self.calls: list[str] = []
         self.failures: list[Exception] = []
 
-    def start_term(self) -> TermLoops:
-        return TermLoops({"loop": self._loop}, lambda: self.calls.append("close"))
+    def start_term(self) -> Term:
+        return create_term(self._loop, lambda: self.calls.append("close"))
 
     async def _loop(self) -> None:
         self.calls.append("start")
@@ -136,8 +144,8 @@ async def test_next_term_starts_although_a_write_failed_as_the_leader_stepped_do
         async with asyncio.TaskGroup() as group:
             group.create_task(write())
 
-    def start_term() -> TermLoops:
-        return TermLoops({"loop": loop}, lambda: calls.append("close"))
+    def start_term() -> Term:
+        return create_term(loop, lambda: calls.append("close"))
 
     running = asyncio.create_task(run_leader_loops(terms, start_term, LoopSupervisor(FakeClock())))
     try:

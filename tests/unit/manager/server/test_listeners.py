@@ -21,7 +21,7 @@ LOAD = SimpleNamespace(record_handshake_wait=None)
 async def fail_to_listen(address: str) -> str:
     """Return the message of the error."""
     with pytest.raises(CannotListen) as raised:
-        async with serve_grpc({}, address, TLS_STATE, LOAD):
+        async with serve_grpc(lambda _: None, address, TLS_STATE, LOAD):
             pass
     return raised.value.message
 

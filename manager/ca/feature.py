@@ -1,0 +1,27 @@
+"""Register the loops that rotate the root CA and expire join tokens."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from manager.ca.expire_join_tokens import JoinTokenLoop
+from manager.ca.issuer import Issuer
+from manager.ca.rotate_ca import RootRotationLoop
+from manager.feature import FeatureEnv, ManagerFeature
+from manager.loops.term import Term
+
+
+@dataclass(frozen=True, kw_only=True)
+class IssuerEnv(FeatureEnv):
+    """The environment with the signer of certificates."""
+
+    issuer: Issuer
+
+
+def _start_term(term: Term, env: IssuerEnv) -> None:
+    term.add_loop("root rotation", RootRotationLoop(term.store, env.issuer).run)
+    term.add_loop("join tokens", JoinTokenLoop(term.store, term.clock, env.issuer).run)
+
+
+FEATURE: Final = ManagerFeature(start_term=_start_term)

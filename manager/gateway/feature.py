@@ -1,0 +1,36 @@
+"""Register the gateway's routes, and the loop that orders its certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final
+
+from manager.feature import FeatureEnv, ManagerFeature
+from manager.gateway import routes
+from manager.gateway.acme_server import ConnectAcme
+from manager.gateway.certificate_loop import CertificateLoop
+from manager.loops.term import Term
+
+
+@dataclass(frozen=True, kw_only=True)
+class AcmeEnv(FeatureEnv):
+    """The environment with the client of ACME servers."""
+
+    connect_acme: ConnectAcme
+
+
+@dataclass(frozen=True, slots=True)
+class OverlayConfirmations:
+    """The dispatcher's hook: `wait` returns once all nodes have applied the current state."""
+
+    wait: Callable[[], Awaitable[None]]
+
+
+def _start_term(term: Term, env: AcmeEnv) -> None:
+    store, wait = term.store, term.get(OverlayConfirmations).wait
+    loop = CertificateLoop(store, term.clock, store.now_ns, env.connect_acme, wait)
+    term.add_loop("certificates", loop.run)
+
+
+FEATURE: Final = ManagerFeature(routers=(routes.router,), start_term=_start_term)

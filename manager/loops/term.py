@@ -1,0 +1,86 @@
+"""One term of leadership: the components and loops that the features have added to it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from manager.raft.proposals import NotLeader
+from manager.state.replicated_store import ReplicatedStore
+from skep.process.clock import Clock
+from skep.process.supervisor import Loop
+
+T = TypeVar("T")
+
+
+class Term:
+    """Holds at most one component of each class. All are discarded when the term ends."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
+        self.store = store
+        self.clock = clock
+        self.loops: dict[str, Loop] = {}
+        self._components: dict[type[Any], Any] = {}
+        self._on_close: list[Callable[[], None]] = []
+        self._is_closed = False
+
+    def add(self, component: T) -> T:
+        """Offer a component to handlers, routes and later features; return it."""
+        assert type(component) not in self._components, component
+        self._components[type(component)] = component
+        return component
+
+    def get(self, kind: type[T]) -> T:
+        """Return a component. While the term starts, only those of earlier features exist."""
+        component: T = self._components[kind]
+        return component
+
+    def add_loop(self, name: str, loop: Loop) -> None:
+        """Run a supervised loop during the term. `skep status` shows the name if the loop fails."""
+        assert name not in self.loops, name
+        self.loops[name] = loop
+
+    def on_close(self, callback: Callable[[], None]) -> None:
+        """Call a function after the loops have stopped; the last one added is called first."""
+        self._on_close.append(callback)
+
+    def check_current(self) -> None:
+        """Raise NotLeader if the term has ended, as it may while a handler waits."""
+        if self._is_closed:
+            raise NotLeader
+
+    def close(self) -> None:
+        """End the term."""
+        self._is_closed = True
+        while self._on_close:
+            self._on_close.pop()()
+
+
+class CurrentTerm:
+    """Holds the current term; `term` is None on a follower."""
+
+    def __init__(self) -> None:
+        self.term: Term | None = None
+
+    def begin(self, term: Term) -> Term:
+        """Make a term current until it is closed, and return it."""
+        self.term = term
+        term.on_close(self._clear)
+        return term
+
+    def require(self) -> Term:
+        """Return the current term. Errors: NotLeader."""
+        if self.term is None:
+            raise NotLeader
+        return self.term
+
+    def create_getter(self, select: Callable[[Term], T]) -> Callable[[], T | None]:
+        """Return a getter for a part of the current term; it returns None on a follower."""
+        return lambda: None if self.term is None else select(self.term)
+
+    def create_finder(self, kind: type[T]) -> Callable[[], T | None]:
+        """Return a getter for the current term's component of a class."""
+        return self.create_getter(lambda term: term.get(kind))
+
+    def _clear(self) -> None:
+        self.term = None
