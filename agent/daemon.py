@@ -53,7 +53,8 @@ from skep.process.clock import SystemClock
 from skep.process.logs import configure_logging
 from skep.process.malloc import limit_malloc_arenas
 from skep.process.recent_logs import DAEMON, get_recent_log_path
-from skep.process.tasks import cancel
+from skep.process.supervisor import Loop
+from skep.process.tasks import cancel, wait_first
 from skep.process.version import installed_version
 from skep.registry import config_file
 
@@ -71,7 +72,7 @@ _ENGINE_GRACE_S = 30.0
 def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
     """Run until SIGTERM or SIGINT; SIGHUP reloads the configuration.
 
-    Errors:  SkepError if the daemon cannot start; all resources are released first.
+    Errors:  SkepError if the daemon cannot start or go on; all resources are released first.
     """
     _configure_logging(initial_config)
     _log_warnings(initial_config)
@@ -154,9 +155,9 @@ async def _serve(
     )
     engine.plugins.subscribe(partial(_sync_node_description, swarm))
     await resume(swarm_env)
-    address_watcher = asyncio.create_task(watch_addresses(swarm_env), name="swarm.addresses")
+    address_watcher = _supervise(swarm, "address check", partial(watch_addresses, swarm_env))
     await _forget_former_swarm(swarm, engine, log_keeper)
-    log_retention = asyncio.create_task(log_keeper.run(), name="kept_logs")
+    log_retention = _supervise(swarm, "log retention", log_keeper.run)
     await wait_for_autostart(engine.containers, swarm.membership.wait_for_networks)
     headers = build_default_headers(installed_version())
     server = ApiServer(
@@ -165,17 +166,14 @@ async def _serve(
     metrics_server = swarm_wiring.create_metrics_server(
         swarm, engine, metrics_listeners, app.access
     )
-    # Objects created at startup live until exit, so the garbage collector can skip them.
-    gc.collect()
-    gc.freeze()
+    _freeze_heap()
     await server.start(swarm.access.get_authority)
     api_port = _start_api_port(swarm, app, headers)
     audit.start_shipping(engine.containers.log_delivery, engine.containers.clock)
     await metrics_server.start()
-    log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
-    notify("READY=1")
+    _announce_ready(config)
     engine.containers.trust.preload()
-    while await signals.get() == signal.SIGHUP:
+    while (event := await _wait_for_event(signals, swarm)) == signal.SIGHUP:
         await _reload(live_settings, read_config, engine.system, server.tls)
         engine.containers.trust.preload()
         _sync_node_description(swarm)
@@ -192,6 +190,25 @@ async def _serve(
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
+    if isinstance(event, SkepError):
+        raise event  # systemd starts a daemon again only after a failure
+
+
+async def _wait_for_event(
+    signals: asyncio.Queue[signal.Signals], swarm: swarm_wiring.SwarmWiring
+) -> signal.Signals | SkepError:
+    return await wait_first(signals.get(), swarm.membership.wait_for_failure())
+
+
+def _announce_ready(config: DaemonConfig) -> None:
+    log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
+    notify("READY=1")
+
+
+def _freeze_heap() -> None:
+    """Let the garbage collector skip the objects created at startup, which live until exit."""
+    gc.collect()
+    gc.freeze()
 
 
 def _queue_signals() -> asyncio.Queue[signal.Signals]:
@@ -202,13 +219,17 @@ def _queue_signals() -> asyncio.Queue[signal.Signals]:
     return signals
 
 
+def _supervise(swarm: swarm_wiring.SwarmWiring, name: str, loop: Loop) -> asyncio.Task[None]:
+    return asyncio.create_task(swarm.supervisor.run({name: loop}))
+
+
 def _start_api_port(
     swarm: swarm_wiring.SwarmWiring, app: Api, headers: list[tuple[bytes, bytes]]
 ) -> asyncio.Task[None]:
     """Start serving the TLS port that the cluster manages, whenever it has one."""
     add_dashboard = partial(_add_dashboard, swarm)
     listener = PortListener(app, add_dashboard, headers, swarm.access.get_authority)
-    return asyncio.create_task(swarm.api_port.run(listener), name="api_port")
+    return _supervise(swarm, "TLS port", partial(swarm.api_port.run, listener))
 
 
 async def _forget_former_swarm(

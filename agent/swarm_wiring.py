@@ -37,12 +37,14 @@ from agent.data import routes as data_routes
 from agent.data.sizes import VolumeMeter
 from agent.diagnostics import routes as diagnostics_routes
 from agent.diagnostics.report import DiagnosticsEnv
+from agent.feature import DaemonContext
 from agent.health.disks import read_space
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
 from agent.kept_logs import routes as kept_log_routes
 from agent.kept_logs.keeper import TaskLogKeeper
 from agent.kept_logs.operations import KeptLogsEnv
+from agent.overlay.sync import OverlaySync
 from agent.routes import cluster_restore, cluster_volumes
 from agent.routes import images as image_routes
 from agent.routes import networks as network_routes
@@ -75,8 +77,13 @@ from skep.api.types.cluster_images import ImageQuery, ReportedImage
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.wireguard import WIREGUARD_BLOCK
+from skep.process.backoff import Backoff
 from skep.process.clock import Clock, SystemClock
+from skep.process.supervisor import LoopSupervisor
 from skep.registry.credentials import parse_credentials
+
+# Longer than the leader's, since all nodes of a cluster may retry the same call.
+_LOOP_BACKOFF = Backoff(initial_s=0.2, max_s=20.0)
 
 ROUTERS = (
     api_port_routes.router,
@@ -104,6 +111,7 @@ class SwarmWiring(Struct, frozen=True):
     access: AccessReplica
     tracker: TrackerClient
     api_port: ApiPort
+    supervisor: LoopSupervisor
 
     @property
     def view(self) -> SwarmView:
@@ -151,6 +159,7 @@ def prepare(config: DaemonConfig, *, has_own_tls: bool) -> SwarmWiring:
         AccessReplica(),
         TrackerClient(),
         api_port,
+        LoopSupervisor(SystemClock(), SystemRandom().random, _LOOP_BACKOFF),
     )
 
 
@@ -160,7 +169,7 @@ def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
 
     async def drop_network(network_id: str) -> None:
         if swarm.membership.node is not None:
-            await swarm.membership.node.overlays.drop_removed_network(network_id)
+            await swarm.membership.node.components.get(OverlaySync).drop_removed_network(network_id)
 
     app.state.node_networks = NodeNetworksEnv(
         networks,
@@ -199,31 +208,22 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
     app.state.check_wireguard_support = engine.wireguard.check_support
     app.state.volume_meter = VolumeMeter(engine.containers.volumes.disk.usage, clock)
 
+    shared = swarm.membership, swarm.access, swarm.api_port, swarm.tracker, collector, log_keeper
+    daemon = DaemonContext(engine, app, clock, SystemRandom().random, *shared)
+
     async def new_node(state: SavedNodeState) -> SwarmNode:
-        node = node_wiring.new_node(
+        swarm.membership.address_problems = ()
+        return node_wiring.new_node(
             state,
+            daemon=daemon,
             file=file,
             launcher=launcher,
             manager=swarm.manager,
-            clock=clock,
+            supervisor=swarm.supervisor,
             describe=describe_node,
-            engine=engine,
-            app=app,
-            access=swarm.access,
-            api_port=swarm.api_port,
-            tracker=swarm.tracker,
-            collector=collector,
             host_networks=host_networks,
+            on_failure=swarm.membership.record_failure,
         )
-        swarm.membership.address_problems = ()
-        node.health.add_problem_source("the addresses", lambda: swarm.membership.address_problems)
-        return node
-
-    async def remove_tasks(node_id: str) -> None:
-        await node_wiring.remove_tasks(engine, node_id)
-        await log_keeper.clear()
-        swarm.api_port.set_order(None)
-        await swarm.access.set_enabled(is_enabled=False)
 
     env = SwarmEnv(
         membership=swarm.membership,
@@ -240,7 +240,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
         has_auto_unlock=swarm.config.auto_unlock is not None,
         describe=describe_node,
         new_node=new_node,
-        remove_tasks=remove_tasks,
+        remove_tasks=partial(node_wiring.remove_swarm_state, daemon),
         prestart_manager=launcher.prestart_manager,
     )
     app.state.swarm_env = env

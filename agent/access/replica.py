@@ -6,14 +6,16 @@ A document that this release cannot decode grants no rights.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
 import msgspec
 import structlog
 
-from agent.ports.dispatcher import DispatcherClient, SessionClosed
+from agent.link.link import Link
 from engine.ports.records import RecordChange, Records
+from protos import calls
+from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
 from skep.api.access.documents import (
     AUTHORITY_KEY,
     CREDENTIAL_PREFIX,
@@ -169,30 +171,37 @@ class AccessSync:
         """Store the documents that the disk lacks; return False if that fails."""
         return await self._replica.save()
 
-    async def run(
-        self, dispatcher: DispatcherClient, session_id: str, retry_write: _RetryWrite
-    ) -> None:
-        """Apply and confirm updates while the session lasts. Dispatcher errors propagate.
+    async def run(self, link: Link, retry_write: _RetryWrite) -> None:
+        """Apply and confirm updates while the session lasts. Errors: those of the link.
 
         `retry_write` is given `save` whenever an update could not be stored.
         """
         while True:
             await self._changed.wait_for(lambda: self._is_enabled)
-            await self._follow_until_removed(dispatcher, session_id, retry_write)
+            await self._follow_until_removed(link, retry_write)
 
-    async def _follow_until_removed(
-        self, dispatcher: DispatcherClient, session_id: str, retry_write: _RetryWrite
-    ) -> None:
+    async def _follow_until_removed(self, link: Link, retry_write: _RetryWrite) -> None:
         # Removing the policy clears the replica, so a new policy needs a new stream to resync.
         removals = self._removals
 
         async def follow() -> None:
-            async for update in dispatcher.watch_access(session_id):
+            async for update in _watch_updates(link):
                 if self._removals != removals:
                     return
                 if not await self._replica.apply(update):
                     retry_write(self.save)
-                await dispatcher.confirm_access(session_id, update.sequence)
-            raise SessionClosed
+                request = AccessConfirmRequest(session_id=link.session_id, sequence=update.sequence)
+                await link.call(calls.CONFIRM_ACCESS, request)
 
         await wait_first(follow(), self._changed.wait_for(lambda: self._removals != removals))
+
+
+async def _watch_updates(link: Link) -> AsyncIterator[AccessUpdate]:
+    """Yield the policy's updates, and reassemble any that span several messages."""
+    documents: dict[str, bytes] = {}
+    request = AccessWatchRequest(session_id=link.session_id)
+    async for message in link.watch(calls.WATCH_ACCESS, request):
+        documents.update(message.documents)
+        if not message.has_more:
+            yield AccessUpdate(message.sequence, message.is_complete, documents)
+            documents = {}

@@ -8,15 +8,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Never
 
+import msgspec
 import structlog
 
 from agent.api_port.listener import PortListener
 from agent.api_port.saved import SavedPort, ServerIdentity, read_saved_port, write_saved_port
-from agent.ports.dispatcher import DispatcherClient
-from skep.api.errors import Conflict, SkepError
+from agent.link.link import Link
+from protos import calls
+from protos.call import decode_value
+from protos.skep.v1.api_port_pb2 import ApiPortReportRequest, ApiPortSignRequest
+from skep.api.errors import Conflict, SkepError, Unsupported
 from skep.api.http.listeners import CannotListen
 from skep.api.labels.table.api_port import TLS_NAMES
-from skep.api.types.api_port import ApiPortOrder, ApiPortReport, ApiPortState
+from skep.api.types.api_port import ApiPortOrder, ApiPortReport, ApiPortState, SignedCertificate
 from skep.api.types.node_health import NodeProblem
 from skep.pki.certificates import compute_renewal_time, load_certificate, new_csr
 from skep.pki.keys import key_to_pem, new_key
@@ -96,9 +100,9 @@ class ApiPort:
         finally:
             await listener.close()
 
-    async def run_session(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def run_session(self, link: Link) -> None:
         """Renew the certificate and report the port's state, while the session lasts."""
-        await wait_first(self._renew(dispatcher, session_id), self._report(dispatcher, session_id))
+        await wait_first(self._renew(link), self._report(link))
 
     async def _reconcile(self, listener: PortListener) -> None:
         inputs = order, identity, _ = self.order, self.identity, self._refusal
@@ -166,7 +170,7 @@ class ApiPort:
             or identity.renew_at_s <= self._env.clock.now_ns() / SECOND_NS
         )
 
-    async def _renew(self, dispatcher: DispatcherClient, session_id: str) -> Never:
+    async def _renew(self, link: Link) -> Never:
         attempts = 0
         while True:
             await self._changed.wait_for(lambda: self.order is not None)
@@ -178,7 +182,7 @@ class ApiPort:
                 )
                 continue
             order, attempts = self.order, attempts + 1
-            await self._request_certificate(dispatcher, session_id)
+            await self._request_certificate(link)
             if self._needs_certificate():  # a failure, or a certificate for a newer order
                 await self._wait_for_other_order(order, attempts)
 
@@ -188,10 +192,12 @@ class ApiPort:
             self._env.clock.sleep(_BACKOFF.delay_s(attempts, self._env.random())),
         )
 
-    async def _request_certificate(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _request_certificate(self, link: Link) -> None:
         key, order = new_key(), self.order
         try:
-            signed = await dispatcher.sign_server_certificate(session_id, new_csr(key))
+            request = ApiPortSignRequest(session_id=link.session_id, signing_request=new_csr(key))
+            response = await link.call(calls.SIGN_API_CERTIFICATE, request)
+            signed = decode_value(response.certificate, SignedCertificate, Unsupported)
         except SkepError as error:
             log.warning("api_port.certificate_not_issued", error=error.message)
             if isinstance(error, Conflict) and order == self.order:
@@ -211,21 +217,20 @@ class ApiPort:
         self._refusal = ""
         self._changed.notify()
 
-    async def _report(self, dispatcher: DispatcherClient, session_id: str) -> Never:
-        sent: ApiPortReport | None = None
-        failures = 0
-        while True:
-            while self.report == sent and not failures:
-                await self._changed.wait()
-            sent = self.report
-            try:
-                await dispatcher.report_api_port(session_id, sent)
-            except SkepError as error:
-                log.debug("api_port.not_reported", error=error.message)
-                failures += 1
-                await self._env.clock.sleep(_BACKOFF.delay_s(failures, self._env.random()))
-            else:
-                failures = 0
+    async def _report(self, link: Link) -> Never:
+        def to_request(report: ApiPortReport | None) -> ApiPortReportRequest:
+            encoded = b"" if report is None else msgspec.msgpack.encode(report)
+            return ApiPortReportRequest(session_id=link.session_id, report=encoded)
+
+        async def build() -> ApiPortReportRequest:
+            return to_request(self.report)
+
+        await link.report(
+            calls.REPORT_API_PORT,
+            build,
+            lambda sent: self._changed.wait_for(lambda: to_request(self.report) != sent),
+            assumed=to_request(None),
+        )
 
 
 async def _serve(

@@ -10,6 +10,7 @@ from typing import Final
 from agent.core.addresses import split_host_port
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.health.monitor import HealthMonitor
+from agent.swarm.node import SwarmNode
 from skep.api.errors import SkepError, Unavailable
 from skep.api.path_remedies import REASON_BY_FAULT, describe_remedy
 from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem
@@ -46,6 +47,28 @@ class DiagnosisEnv:
     check_port: Callable[[str], Awaitable[None]]
     session_error: str
     is_refused: bool
+
+
+async def diagnose_node(
+    node: SwarmNode, clock: Clock, *, should_probe_paths: bool
+) -> list[NodeProblem]:
+    """Return the problems detected on a node, even if no manager is reachable."""
+    health, link = node.components.get(HealthMonitor), node.link_status
+    is_connected = node.status.has_session and health.is_receiving_changes()
+    env = DiagnosisEnv(
+        health=health,
+        clock=clock,
+        address=node.data_path_address,
+        manager_addresses=link.manager_addresses,
+        check_port=link.check_port,
+        session_error="" if is_connected else link.last_error,
+        is_refused=link.is_refused,
+    )
+    problems = await diagnose(env, should_probe_paths=should_probe_paths)
+    if env.is_refused:
+        return problems
+    named_ids = [path.node_id for path in health.build_report().broken_paths]
+    return [*problems, *health.list_unreachable_peers(named_ids)]
 
 
 async def diagnose(env: DiagnosisEnv, *, should_probe_paths: bool) -> list[NodeProblem]:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final, Never, TypeVar
 
+import msgspec
 import structlog
 from msgspec.structs import replace
 
-from agent.ports.dispatcher import DispatcherClient
-from skep.api.errors import SkepError
+from agent.link.link import Link
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import ReportHealthRequest, ReportHealthResponse
 from skep.api.types.node_health import (
     BrokenPath,
     HealthReport,
@@ -18,7 +20,7 @@ from skep.api.types.node_health import (
     TaskProblem,
     sanitize_report,
 )
-from skep.process.backoff import Backoff, RandomSource
+from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -29,7 +31,6 @@ _POLL_INTERVAL_S: Final = 1.0
 _CHECK_INTERVAL_S: Final = 7.0
 _RECHECK_INTERVAL_S: Final = 2.0  # shorter, so that a problem clears soon after it is fixed
 _CHECK_TIMEOUT_S: Final = 10.0
-_BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 
 _MAX_OFFSET_S: Final = 10.0
 _MIN_OFFSET_CHANGE_RATIO: Final = 0.1
@@ -75,6 +76,7 @@ class HealthMonitor:
     jitter_s:   the maximum random delay of each report, so that the nodes of a large
                 cluster do not all report the same dead peer at once.
     hostnames:  the hostnames of unreachable peers by node id, as last reported by a leader.
+    list_unreachable_peers:  returns warnings for `skep doctor`, except about the given nodes.
     """
 
     def __init__(self, clock: Clock, random: RandomSource) -> None:
@@ -88,6 +90,10 @@ class HealthMonitor:
         self.jitter_s = 0.0
         self.get_link_mtu: Callable[[], int] = lambda: 0
         self.list_task_problems: Callable[[], Iterable[TaskProblem]] = tuple
+        self.is_receiving_changes: Callable[[], bool] = lambda: True
+        self.list_unreachable_peers: Callable[[Collection[str]], Iterable[NodeProblem]] = (
+            lambda _named_ids: ()
+        )
         self.hostnames: Mapping[str, str] = {}
         self.clock_offset = ClockOffset()
         self.add_problem_source("the clock", self.clock_offset.list_problems)
@@ -154,28 +160,33 @@ class HealthMonitor:
             except Exception as error:  # a failed check is reported as a problem
                 self._check_results[name] = [describe_failed_check(name, error)]
 
-    async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
+    async def run(self, link: Link) -> Never:
         """Send the health report to the leader whenever the report changes.
 
-        Errors are not fatal, because older leaders reject reports. The leader discards a node's
-        report when the session ends, so a healthy node does not need to send an initial report.
+        The leader discards a node's report when the session ends, so a healthy node does not need
+        to send an initial report.
         """
-        sent: HealthReport | None = HealthReport()
-        failures = 0
-        while True:
-            if self.build_report() != sent:
-                if self.jitter_s:
-                    await self._clock.sleep(self.jitter_s * self._random())
-                report = self.build_report()
-                try:
-                    self.hostnames = await dispatcher.report_health(session_id, report)
-                except SkepError as error:
-                    log.debug("health.not_reported", error=error.message)
-                    sent, failures = None, failures + 1  # the leader may have stored it anyway
-                    await self._clock.sleep(_BACKOFF.delay_s(failures, self._random()))
-                    continue
-                sent, failures = report, 0
+
+        def to_request(report: HealthReport) -> ReportHealthRequest:
+            return ReportHealthRequest(
+                session_id=link.session_id, report=msgspec.msgpack.encode(report)
+            )
+
+        async def build() -> ReportHealthRequest:
+            return to_request(self.build_report())
+
+        async def wait_for_change(sent: ReportHealthRequest) -> None:
             await self._clock.sleep(_POLL_INTERVAL_S)
+            if self.jitter_s and await build() != sent:
+                await self._clock.sleep(self.jitter_s * self._random())
+
+        def keep_hostnames(response: ReportHealthResponse) -> None:
+            self.hostnames = dict(response.hostnames)
+
+        healthy = to_request(HealthReport())
+        await link.report(
+            calls.REPORT_HEALTH, build, wait_for_change, assumed=healthy, on_response=keep_hostnames
+        )
 
 
 def _collect(sources: dict[str, Callable[[], Iterable[T]]], failures: list[NodeProblem]) -> list[T]:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Final, Never
+from typing import Final
 
 import structlog
 
 from agent.images.pull import PeerPuller
-from agent.ports.dispatcher import DispatcherClient
+from agent.link.link import Link
 from engine.core.images.platform import format_platform
 from engine.images.env import ImagesEnv
 from engine.images.retention import get_retention_name, release_retention_tags, retain
+from protos import calls
+from protos.skep.v1.images_pb2 import ImagesWatchRequest
 from skep.api.access.image_namespaces import add_namespace
 from skep.api.errors import NotFound, SkepError
 from skep.api.types.cluster_images import (
@@ -41,7 +43,7 @@ class ImageKeeper:
         self._images = images
         self._puller = puller
         self._clock = clock
-        self._dispatcher: DispatcherClient | None = None
+        self._link: Link | None = None
         self._orders: KeepOrders | None = None
         self._is_applied = True
         self._missing: list[KeepOrder] = []
@@ -52,20 +54,16 @@ class ImageKeeper:
         """Carry out orders until cancelled. Tagging never waits for a transfer."""
         await wait_first(self._apply_orders(), self._fetch_missing())
 
-    async def run_session(self, dispatcher: DispatcherClient, session_id: str) -> Never:
-        """Receive orders until cancelled. Errors are not fatal: older managers refuse the call."""
-        self._dispatcher = dispatcher
+    async def run_session(self, link: Link) -> None:
+        """Receive orders until cancelled. Errors: those of the link."""
+        self._link = link
         try:
-            while True:
-                try:
-                    async for orders in dispatcher.watch_images(session_id):
-                        self._orders, self._is_applied = orders, False
-                        self._changed.notify()
-                except SkepError as error:
-                    log.debug("images.no_orders", error=error.message)
-                await self._clock.sleep(_RETRY_S)
+            request = ImagesWatchRequest(session_id=link.session_id)
+            async for orders in link.watch(calls.WATCH_KEPT_IMAGES, request):
+                self._orders, self._is_applied = orders, False
+                self._changed.notify()
         finally:
-            self._dispatcher = None
+            self._link = None
 
     async def _apply_orders(self) -> None:
         while True:
@@ -149,10 +147,10 @@ class ImageKeeper:
 
     async def _report_failure(self, grant: ImageGrant, problem: str) -> None:
         log.warning("images.copy_failed", image=grant.reference.familiar, error=problem)
-        if self._dispatcher is not None:
+        if self._link is not None:
             with suppress(SkepError):  # the next attempt reports again
                 failed = FailedCopy(Grant=grant, Error=problem[-MAX_COPY_ERROR_LENGTH:])
-                await self._dispatcher.report_failed_copy(failed)
+                await self._link.call(calls.REPORT_FAILED_COPY, failed)
 
 
 def _list_stored_names(images: Iterable[ReportedImage]) -> list[str]:

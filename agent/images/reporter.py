@@ -7,14 +7,12 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final, Never
 
-import structlog
-
-from agent.ports.dispatcher import DispatcherClient
+from agent.link.link import Link
 from engine.core.images.platform import format_platform
 from engine.images.retention import get_cluster_digest
 from engine.images.store import ImageStore
+from protos import calls
 from skep.api.access.image_namespaces import split_namespace
-from skep.api.errors import SkepError
 from skep.api.types.cluster_images import (
     MAX_PLATFORMS,
     MAX_REPORTED_IMAGES,
@@ -26,10 +24,7 @@ from skep.api.types.cluster_images import (
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 
-log = structlog.get_logger(__name__)
-
 _WAIT_TIMEOUT_S: Final = 2.0
-_RETRY_S: Final = 5.0
 _MAX_PLATFORM_LENGTH: Final = 64
 
 
@@ -60,32 +55,28 @@ class ImageReporter:
                     lambda: self._reported_version is None or self._reported_version >= version
                 )
 
-    async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
-        """Report until cancelled. Errors are not fatal, because older managers refuse reports."""
-        while True:
-            try:
-                await self._report_changes(dispatcher, session_id)
-            except SkepError as error:
-                log.debug("images.not_reported", error=error.message)
-            finally:
-                self._reported_version = None
-                self._changed.notify()
-            await self._clock.sleep(_RETRY_S)
+    async def run(self, link: Link) -> Never:
+        """Report until cancelled. Errors: those of the link."""
+        try:
+            await self._report_changes(link)
+        finally:
+            self._reported_version = None
+            self._changed.notify()
 
-    async def _report_changes(self, dispatcher: DispatcherClient, session_id: str) -> Never:
+    async def _report_changes(self, link: Link) -> Never:
         reported: set[ReportedImage] | None = None
         self._reported_version = -1
         while True:
             version, images = self._version, list_reported_images(self._store)
             if images != reported:
                 report = ImageReport(
-                    SessionID=session_id,
+                    SessionID=link.session_id,
                     IsComplete=reported is None,
                     Added=[*images.difference(reported or ())],
                     Removed=[*(reported or set()) - images],
                     Endpoint=self._get_endpoint() if reported is None else None,
                 )
-                await dispatcher.report_images(report)
+                await link.call(calls.REPORT_IMAGES, report)
             reported, self._reported_version = images, version
             self._changed.notify()
             await self._changed.wait_for(lambda: self._version != self._reported_version)

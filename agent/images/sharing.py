@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+from functools import partial
 
 from agent.images.client import PeerClient
 from agent.images.keeper import ImageKeeper
@@ -12,15 +12,16 @@ from agent.images.server import ImageServer
 from agent.images.shared_pulls import SharedPulls
 from agent.images.sources import UnreachablePeers
 from agent.images.tracker_client import TrackerClient
+from agent.link.link import Link
 from agent.peers.server import IMAGES_SERVICE, PeerServer
 from agent.ports.certificates import Certificates
-from agent.ports.dispatcher import DispatcherClient
 from engine.access.tasks import select_task_images
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
 from engine.overlay.state import OverlayState
 from skep.api.types.cluster_images import ImageGrant
 from skep.process.clock import Clock
+from skep.process.supervisor import Loops
 from skep.process.tasks import wait_first
 
 
@@ -54,28 +55,33 @@ class ImageSharing:
         self._reporter = ImageReporter(containers.images.store, lambda: self.server.endpoint, clock)
         self._keeper = ImageKeeper(containers.images, self.puller, clock)
 
-    async def run(self) -> None:
-        """Serve the peers and keep images until cancelled. Start this before the first session."""
-        async with asyncio.TaskGroup() as group:
-            if port := self._containers.settings.current.image_peer_port:
-                group.create_task(
-                    self._follow_addressing()
-                )  # first, so that it chooses the sockets
-                group.create_task(self.server.run(self._listen_host, port))
-            group.create_task(self._keeper.run())
+    def list_loops(self) -> Loops:
+        """Return the loops that serve the peers and keep images. Start them before a session."""
+        has_port = self._containers.settings.current.image_peer_port
+        return {
+            **({"peer server": self._serve} if has_port else {}),
+            "kept images": self._keeper.run,
+        }
 
-    async def run_session(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Report the node's images, and let pulls ask the leader, until the session ends."""
-        store = self._containers.images.store
-        store.observer = self._reporter
+    def list_session_loops(self, link: Link) -> Loops:
+        """Return the loops that report the node's images, and let pulls ask the leader."""
+        return {
+            "image tracker": partial(self._tracker.use_session, link),
+            "image reports": partial(self._report, link),
+            "image orders": partial(self._keeper.run_session, link),
+        }
+
+    async def _serve(self) -> None:
+        port = self._containers.settings.current.image_peer_port
+        # The addressing comes first, so that it chooses the sockets.
+        await wait_first(self._follow_addressing(), self.server.run(self._listen_host, port))
+
+    async def _report(self, link: Link) -> None:
+        self._containers.images.store.observer = self._reporter
         try:
-            with self._tracker.connect(dispatcher):
-                await wait_first(
-                    self._reporter.run(dispatcher, session_id),
-                    self._keeper.run_session(dispatcher, session_id),
-                )
+            await self._reporter.run(link)
         finally:
-            store.observer = None
+            self._containers.images.store.observer = None
 
     async def _follow_addressing(self) -> None:
         while True:

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 
-from agent.ports.dispatcher import DispatcherClient, HeartbeatReply
 from agent.ports.overlay import OverlayDataPlane
+from protos.connections import to_wire
+from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
 from skep.api.types.connections import ConnectionCounts
-from skep.api.types.traffic import TrafficReport
-from skep.api.types.usage import UsageReport
 from skep.process.clock import Clock
 
 _POLL_S = 2.0
@@ -25,20 +23,16 @@ class ConnectionCounter:
         self._services_changed = asyncio.Event()
         self._counts: ConnectionCounts | None = None
 
-    async def send_heartbeat(
-        self,
-        dispatcher: DispatcherClient,
-        session_id: str,
-        timeout_s: float,
-        usage: UsageReport | None = None,
-        traffic: Sequence[TrafficReport] = (),
-    ) -> HeartbeatReply:
-        """Send a heartbeat with the counts, `usage` and `traffic`; return the reply."""
-        reply = await dispatcher.heartbeat(session_id, timeout_s, self._counts, usage, traffic)
-        if reply.counted_services != self._services:
-            self._services = reply.counted_services
+    def fill_heartbeat(self, request: HeartbeatRequest) -> None:
+        """Add the counts to a heartbeat, if this node collects any."""
+        if (counts := to_wire(self._counts)) is not None:
+            request.connections.CopyFrom(counts)
+
+    def on_heartbeat(self, response: HeartbeatResponse) -> None:
+        """Count the services that the leader names."""
+        if (services := tuple(response.counted_services)) != self._services:
+            self._services = services
             self._services_changed.set()
-        return reply
 
     async def poll_counts(self) -> None:
         """Poll the connection counts until cancelled; stay idle while no service is listed."""

@@ -13,9 +13,12 @@ from typing import Final
 import structlog
 
 from agent.health.diagnosis import NoAnswer, raise_after
-from agent.ports.dispatcher import DispatcherClient
+from agent.link.link import Link
 from agent.ports.overlay import OverlayDataPlane
-from skep.api.errors import SkepError, Unsupported
+from protos import calls
+from protos.overlay import report_to_wire
+from protos.skep.v1.overlay_pb2 import ConfirmRequest, ReportRequest
+from skep.api.errors import SkepError
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.node_health import NodeProblem
 from skep.process.clock import Clock
@@ -46,18 +49,18 @@ class UpdateAcknowledger:
         # Serializes acknowledgements, so that a stale list of draining tasks never arrives last.
         self._lock = asyncio.Lock()
 
-    async def confirm(self, dispatcher: DispatcherClient, session_id: str, sequence: int) -> None:
+    async def confirm(self, link: Link, sequence: int) -> None:
         """Acknowledge updates up to this sequence number. Errors: SkepError if the RPC fails."""
         async with self._lock:
             self._sequence = sequence
-            await self._send(dispatcher, session_id, await self._data_plane.list_draining_tasks())
+            await self._send(link, await self._data_plane.list_draining_tasks())
 
     async def reset(self) -> None:
         """Stop resending the last acknowledgement, because a new stream restarts the sequence."""
         async with self._lock:
             self._is_draining.clear()
 
-    async def watch_draining_tasks(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def watch_draining_tasks(self, link: Link) -> None:
         """Resend the last acknowledgement whenever the set of draining tasks changes."""
         while True:
             await self._is_draining.wait()
@@ -66,12 +69,13 @@ class UpdateAcknowledger:
                 if not self._is_draining.is_set():
                     continue
                 if (draining := await self._data_plane.list_draining_tasks()) != self._draining:
-                    await self._send(dispatcher, session_id, draining)
+                    await self._send(link, draining)
 
-    async def _send(
-        self, dispatcher: DispatcherClient, session_id: str, draining: frozenset[str]
-    ) -> None:
-        await dispatcher.confirm_overlays(session_id, self._sequence, draining)
+    async def _send(self, link: Link, draining: frozenset[str]) -> None:
+        request = ConfirmRequest(
+            session_id=link.session_id, sequence=self._sequence, draining=sorted(draining)
+        )
+        await link.call(calls.CONFIRM_OVERLAYS, request)
         self._draining = draining
         if draining:
             self._is_draining.set()
@@ -86,28 +90,35 @@ class GatewayMonitor:
         self._data_plane = data_plane
         self._clock = clock
         self._updated = asyncio.Event()
+        self._is_current = asyncio.Event()
         self._may_have_gateway = asyncio.Event()
 
     def record_update(self) -> None:
         """Record that an update was applied, which may have started a gateway."""
         self._updated.set()
+        self._is_current.set()
         self._may_have_gateway.set()
 
-    async def report(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    def begin_session(self) -> None:
+        """Hold back the report until the session's first update has been applied."""
+        self._is_current.clear()
+
+    async def report(self, link: Link) -> None:
         """Send the gateway report at the start of a session, and whenever the report changes."""
-        last_sent: GatewayReport | None = None
-        self._updated.clear()
-        await self._updated.wait()
-        while True:
+        has_gateway = False
+
+        async def build() -> ReportRequest:
+            nonlocal has_gateway
             self._updated.clear()
-            current_report = await self._data_plane.gateway_report()
-            report = current_report or GatewayReport()
-            if report != last_sent and await _send_report(dispatcher, session_id, report):
-                last_sent = report
-            if current_report is None and report == last_sent:
-                await self._updated.wait()
-            else:
-                await self._clock.sleep(_REPORT_INTERVAL_S)
+            report = await self._data_plane.gateway_report()
+            has_gateway = report is not None
+            return report_to_wire(link.session_id, report or GatewayReport())
+
+        async def wait_for_change(_sent: ReportRequest) -> None:
+            await (self._clock.sleep(_REPORT_INTERVAL_S) if has_gateway else self._updated.wait())
+
+        await self._is_current.wait()
+        await link.report(calls.REPORT_GATEWAY, build, wait_for_change)
 
     async def repair(self) -> None:
         """Periodically retry the gateway operations that have failed."""
@@ -123,20 +134,6 @@ class GatewayMonitor:
             except SkepError as error:
                 log.warning("gateway.not_repaired", error=error.message)
                 self._may_have_gateway.set()
-
-
-async def _send_report(
-    dispatcher: DispatcherClient, session_id: str, report: GatewayReport
-) -> bool:
-    """Send a report; return False if it should be sent again."""
-    try:
-        await dispatcher.report_gateway(session_id, report)
-    except Unsupported:
-        log.debug("gateway.report_not_supported")  # the leader runs an older release
-    except SkepError as error:
-        log.debug("gateway.report_failed", error=error.message)
-        return False
-    return True
 
 
 async def check_gateway(query: Callable[[], Awaitable[object]], clock: Clock) -> list[NodeProblem]:

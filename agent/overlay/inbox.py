@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterable, AsyncIterator
 
 from agent.core.overlay_updates import merge_updates
+from protos.overlay import from_wire as update_from_wire
+from protos.skep.v1 import overlay_pb2 as overlay_wire
 from skep.api.types.overlay import OverlayUpdate
 from skep.process.notifier import Notifier
 
@@ -38,3 +40,19 @@ class UpdateInbox:
             await self._changed.wait()
         update, self._pending = self._pending, None
         return update
+
+
+async def reassemble_updates(
+    messages: AsyncIterable[overlay_wire.OverlayMessage],
+) -> AsyncIterator[OverlayUpdate]:
+    """Reassemble updates that were split into several messages.
+
+    Applying the first fragment on its own would remove the routes in the remaining fragments.
+    """
+    update: OverlayUpdate | None = None
+    async for message in messages:
+        fragment = update_from_wire(message)
+        update = fragment if update is None else merge_updates(update, fragment)
+        if not message.has_more:
+            yield update
+            update = None

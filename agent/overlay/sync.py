@@ -10,21 +10,24 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import cycle
-from typing import Any
 
 import structlog
 from msgspec.structs import replace
 
 from agent.core.overlay_state import add_certificates
 from agent.core.overlay_updates import UpdateFailures
+from agent.link.link import Link
 from agent.overlay.connections import ConnectionCounter
 from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
-from agent.overlay.inbox import UpdateInbox
-from agent.ports.dispatcher import DispatcherClient, SessionClosed
+from agent.overlay.inbox import UpdateInbox, reassemble_updates
 from agent.ports.overlay import OverlayDataPlane, SavedOverlays
+from protos import calls
+from protos.overlay import attachment_from_wire
+from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.errors import SkepError, Unavailable, Unsupported
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import ClusterNetwork
@@ -39,7 +42,8 @@ from skep.api.types.overlay import (
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
-from skep.process.tasks import wait_first
+from skep.process.supervisor import Loops
+from skep.process.tasks import wait_first, wait_forever
 
 log = structlog.get_logger(__name__)
 
@@ -99,7 +103,7 @@ class OverlaySync:
         self._release_now = asyncio.Event()
         self._release_counts: Counter[str] = Counter()  # address releases, by container id
         self._changed = Notifier()
-        self._session: tuple[DispatcherClient, str] | None = None
+        self._session: Link | None = None
         self._is_stream_opening = False
         self._is_rebuilding = False  # the networks' kernel state was lost, as in a reboot
         self._attaches_in_flight = 0
@@ -167,17 +171,19 @@ class OverlaySync:
             )
         if self._session is None:
             return None
-        dispatcher, session_id = self._session
+        request = wire.SettledRequest(
+            session_id=self._session.session_id,
+            limit_ms=round(_SETTLE_TIMEOUT_S * 1000),
+            task_id=task_id,
+        )
         try:
-            response = await dispatcher.wait_overlays_settled(
-                session_id, _SETTLE_TIMEOUT_S, task_id
-            )
+            response = await self._session.call(calls.WAIT_SETTLED, request, _SETTLE_TIMEOUT_S + 1)
         except SkepError as error:
             log.info("overlay.not_settled", reason=error.message)
             return None
-        if not response.is_settled:
+        if not response.settled:
             log.info("overlay.not_settled", task_id=task_id, reason="a node may still use the task")
-        return response
+        return PropagationStatus(response.settled, response.draining)
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str] = ()
@@ -190,16 +196,21 @@ class OverlaySync:
         async with self._attach_lock:
             if self._session is None:
                 raise NoManagerReachable
-            dispatcher, session_id = self._session
+            link = self._session
             if addresses and self._release_needed.is_set():
                 # A container that was just removed may still hold the requested address.
-                await self._release_unused_addresses(dispatcher, session_id)
+                await self._release_unused_addresses(link)
             self._attaches_in_flight += 1
             self._no_attach_pending.clear()
         try:
-            attachment = await dispatcher.attach(
-                session_id, container_id, network, names, addresses
+            request = wire.AttachRequest(
+                session_id=link.session_id,
+                container_id=container_id,
+                network=network,
+                names=names,
+                addresses=addresses,
             )
+            attachment = attachment_from_wire(await link.call(calls.ATTACH, request))
             await self.put(attachment.network)
         finally:
             self._attaches_in_flight -= 1
@@ -303,23 +314,22 @@ class OverlaySync:
             else:
                 log.info("overlay.restored", networks=len(networks))
 
-    async def run(self) -> None:
-        """Delete stale conntrack entries and repair the gateway, with or without a session."""
-        await wait_first(self._expire_flows(), self._gateway.repair())
+    def list_loops(self) -> Loops:
+        """Return the loops that run with or without a session."""
+        return {"stale flows": self._expire_flows, "gateway repair": self._gateway.repair}
 
-    def session_loops(
-        self, dispatcher: DispatcherClient, session_id: str
-    ) -> list[Coroutine[Any, Any, None]]:
-        """Return the loops of a session: apply updates, clean up, and report to the managers."""
-        return [
-            self._watch_updates(dispatcher, session_id),
-            self._drop_unused_networks(),
-            self._release_loop(dispatcher, session_id),
-            self._watch_keys(dispatcher, session_id),
-            self.connections.poll_counts(),
-            self._gateway.report(dispatcher, session_id),
-            self._acknowledger.watch_draining_tasks(dispatcher, session_id),
-        ]
+    def list_session_loops(self, link: Link) -> Loops:
+        """Return the loops of a new session: apply updates, clean up, and report to the leader."""
+        self._gateway.begin_session()
+        return {
+            "overlay updates": partial(self._watch_updates, link),
+            "unused networks": self._drop_unused_networks,
+            "address release": partial(self._release_loop, link),
+            "network keys": partial(self._watch_keys, link),
+            "connection counts": self.connections.poll_counts,
+            "gateway reports": partial(self._gateway.report, link),
+            "draining tasks": partial(self._acknowledger.watch_draining_tasks, link),
+        }
 
     async def apply_update(self, update: OverlayUpdate) -> bool:
         """Apply an update; return whether all of it succeeded.
@@ -371,47 +381,43 @@ class OverlaySync:
             await self.put(update.network)
         await self._data_plane.apply(update, self._node_id())
 
-    async def _watch_updates(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _watch_updates(self, link: Link) -> None:
         failures, self._is_stream_opening = 0, True
         try:
-            while not await self._apply_stream(
-                dispatcher, session_id, _RESYNC_BACKOFF.delay_s(failures, 0)
-            ):
+            while True:
+                await self._apply_stream(link, _RESYNC_BACKOFF.delay_s(failures, 0))
                 failures += 1
         except Unsupported as error:
             log.warning("overlay.not_told", reason=error.message)
             self._is_stream_opening = False
-            await asyncio.get_running_loop().create_future()
+            await wait_forever()
         finally:
             self._session, self._is_stream_opening = None, False
             self._changed.notify()
-        raise SessionClosed
 
-    async def _apply_stream(
-        self, dispatcher: DispatcherClient, session_id: str, resync_after_s: float
-    ) -> bool:
-        """Apply updates until the stream ends; return False if a full resync is needed.
+    async def _apply_stream(self, link: Link, resync_after_s: float) -> None:
+        """Apply updates until a full resync is needed. Errors: those of the link.
 
         After a failed update, the resync is delayed by `resync_after_s`, so that a transient error
         can clear.
         """
         await self._acknowledger.reset()
         inbox = UpdateInbox()
-        receiver = asyncio.ensure_future(inbox.receive(dispatcher.overlays(session_id)))
+        request = wire.OverlayRequest(session_id=link.session_id, takes_targets=True)
+        updates = reassemble_updates(link.watch(calls.WATCH_OVERLAYS, request))
+        receiver = asyncio.ensure_future(inbox.receive(updates))
         resync: asyncio.Future[None] | None = None
         try:
             while (update := await inbox.next()) is not None:
-                self._session, self._is_stream_opening = (dispatcher, session_id), False
+                self._session, self._is_stream_opening = link, False
                 self._changed.notify()
                 if not await self.apply_update(update) and resync is None:
                     resync = asyncio.ensure_future(self._close_later(inbox, resync_after_s))
                 if self._saved is not None:
                     await self._saved.save(update, self._node_id())
-                await self._acknowledger.confirm(dispatcher, session_id, update.sequence)
-            if not receiver.done():
-                return False
-            await receiver
-            return True
+                await self._acknowledger.confirm(link, update.sequence)
+            if receiver.done():
+                await receiver
         finally:
             background_tasks = [future for future in (receiver, resync) if future is not None]
             for background_task in background_tasks:
@@ -422,7 +428,7 @@ class OverlaySync:
         await self._clock.sleep(after_s)
         inbox.close()
 
-    async def _release_loop(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _release_loop(self, link: Link) -> None:
         """Release the addresses of removed containers, including any left over from a crash."""
         self._release_needed.set()
         while True:
@@ -430,20 +436,19 @@ class OverlaySync:
             self._release_now.clear()
             if self._session is not None:
                 async with self._attach_lock:
-                    await self._release_unused_addresses(dispatcher, session_id)
+                    await self._release_unused_addresses(link)
             await wait_first(self._clock.sleep(_RELEASE_INTERVAL_S), self._release_now.wait())
 
-    async def _release_unused_addresses(
-        self, dispatcher: DispatcherClient, session_id: str
-    ) -> None:
+    async def _release_unused_addresses(self, link: Link) -> None:
         # Wait for pending attach calls: their addresses are not listed yet, and would be released.
         await self._no_attach_pending.wait()
         self._release_needed.clear()
         pending_releases = self._release_counts.copy()
         try:
-            await dispatcher.keep_attachments(
-                session_id, self._data_plane.attachments() | self._local_attaches
-            )
+            request = wire.KeepRequest(session_id=link.session_id)
+            for container_id, network_id in self._data_plane.attachments() | self._local_attaches:
+                request.attachments.add(container_id=container_id, network_id=network_id)
+            await link.call(calls.KEEP_ATTACHMENTS, request)
         except BaseException:
             self._release_needed.set()
             raise
@@ -459,12 +464,14 @@ class OverlaySync:
             except SkepError as error:
                 log.warning("overlay.flows_not_deleted", error=error.message)
 
-    async def _watch_keys(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _watch_keys(self, link: Link) -> None:
         while True:
             await self._clock.sleep(_KEY_POLL_S)
             try:
                 if await self._data_plane.is_rekeying_due():
-                    await dispatcher.renew_keys(session_id)
+                    await link.call(
+                        calls.RENEW_KEYS, wire.RenewKeysRequest(session_id=link.session_id)
+                    )
             except SkepError as error:
                 log.warning("overlay.keys_not_renewed", error=error.message)
 

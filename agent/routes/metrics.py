@@ -12,6 +12,7 @@ from msgspec import Struct
 from starlette.types import Receive, Scope, Send
 
 from agent.core.swarm_status import is_control_available
+from agent.health.monitor import HealthMonitor
 from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from agent.routes.prometheus import NodeCollector
 from agent.swarm.env import SwarmMembership
@@ -80,7 +81,7 @@ class NodeMetricsApp(Struct, frozen=True):
     async def _render_metrics(self) -> bytes:
         node = self.membership.node
         certificate_expiry_s = 0 if node is None else node.certificate_expiry_s
-        health = None if node is None else node.health.build_report()
+        health = None if node is None else node.components.get(HealthMonitor).build_report()
         collector = NodeCollector(self.data_root, self.counts(), certificate_expiry_s, health)
         return await asyncio.to_thread(collector.render) + await self._fetch_manager_metrics()
 

@@ -10,7 +10,7 @@ from starlette.requests import Request
 
 from agent.access.audit import NodeAudit
 from agent.core.swarm_status import ManagerPhase
-from agent.health.diagnosis import describe_stopped_manager, raise_after
+from agent.health.diagnosis import describe_stopped_manager, diagnose_node, raise_after
 from agent.ports.manager import ManagerRequest, fetch
 from agent.startup.origin import set_node_level
 from agent.swarm.env import SwarmEnv
@@ -50,7 +50,8 @@ async def list_problems(env: SwarmEnv, should_probe_paths: bool) -> list[Finding
     if (node := env.membership.node) is None:
         return []
     problems, manager_problems = await asyncio.gather(
-        node.diagnose(should_probe_paths=should_probe_paths), _check_local_manager(env)
+        diagnose_node(node, env.clock, should_probe_paths=should_probe_paths),
+        _check_local_manager(env),
     )
     return [
         Finding(

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
-from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_storage import CredentialFiles
 from skep.api.errors import SkepError
 from skep.process.backoff import RandomSource
@@ -16,6 +15,15 @@ from skep.process.clock import Clock
 # A task's entries in `CredentialFiles` are named by appending these suffixes to the task id.
 LEASES_SUFFIX: Final = ".leases"
 IDENTITY_SUFFIX: Final = ".identity"
+
+
+@dataclass(frozen=True, slots=True)
+class IdentityToken:
+    """A task's JWT. A token for Vault also carries `VaultSettings`, encoded as MessagePack."""
+
+    value: str = field(repr=False)
+    lifetime_s: int
+    vault_settings: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
 from agent.core.task_files import TaskFileMount
-from agent.ports.dispatcher import DispatcherClient, IdentityToken
-from agent.secrets.env import IDENTITY_SUFFIX, CredentialsEnv
+from agent.link.link import Link
+from agent.secrets.env import IDENTITY_SUFFIX, CredentialsEnv, IdentityToken
 from agent.secrets.notices import TEMPORARY_ERRORS, TaskNotices
+from protos import calls
+from protos.skep.v1.identity_pb2 import IssueTokenRequest
 from skep.api.errors import Unavailable
 from skep.api.labels.identity_token import TokenSettings
 from skep.api.labels.table.privileges import TOKEN_DIR
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
-from skep.process.tasks import race, wait_first
+from skep.process.tasks import race, wait_first, wait_forever
 
 # A token is replaced after this fraction of its lifetime. The remainder covers a manager outage.
 _REFRESH_FRACTION: Final = 0.4
@@ -28,29 +29,31 @@ class TokenIssuer:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._dispatcher: DispatcherClient | None = None
+        self._link: Link | None = None
         self._changed = Notifier()
 
-    async def use_session(self, dispatcher: DispatcherClient) -> None:
+    async def use_session(self, link: Link) -> None:
         """Send requests to this manager, until cancelled."""
-        self._dispatcher = dispatcher
+        self._link = link
         self._changed.notify()
         try:
-            await asyncio.get_running_loop().create_future()
+            await wait_forever()
         finally:
-            self._dispatcher = None
+            self._link = None
             self._changed.notify()
 
     async def issue(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
         """Return a new token. Errors: Unavailable without a session, and the manager's errors."""
-        if self._dispatcher is None:
+        if self._link is None:
             await wait_first(self._changed.subscribe(), self._clock.sleep(_SESSION_TIMEOUT_S))
-        if self._dispatcher is not None:
+        if self._link is not None:
             # The end of a session cancels its calls, which must not cancel the caller.
-            call = self._dispatcher.issue_token(task_id, audience, lifetime_s)
+            request = IssueTokenRequest(task_id=task_id, audience=audience, lifetime_s=lifetime_s)
+            call = self._link.call(calls.ISSUE_TOKEN, request)
             async with race(call, self._changed.subscribe()) as (response, _):
                 if response.done() and not response.cancelled():
-                    return response.result()
+                    issued = response.result()
+                    return IdentityToken(issued.token, issued.lifetime_s, issued.vault_settings)
         raise Unavailable("the node has no connection to a manager, which must sign the task's JWT")
 
 

@@ -61,8 +61,6 @@ async def watch_addresses(env: SwarmEnv) -> Never:
             previous = addresses
         except SkepError as error:
             log.warning("swarm.addresses_not_checked", error=error.message)
-        except Exception:  # nothing awaits this task, so it would fail silently
-            log.exception("swarm.addresses_not_checked")
 
 
 async def check_addresses(env: SwarmEnv, node: SwarmNode, addresses: frozenset[str]) -> None:

@@ -15,6 +15,7 @@ from agent.ports.certificates import SourceAddress
 from agent.ports.manager import LocalManagerClient, ManagerArguments
 from agent.ports.node_file import NodeFile
 from agent.swarm.node import SwarmNode
+from skep.api.errors import Internal
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription
@@ -35,6 +36,18 @@ class SwarmMembership:
         self.error = ""
         self.address_problems: Sequence[NodeProblem] = ()
         self._replaced = Notifier()
+        self._failure = ""
+        self._has_failed = asyncio.Event()
+
+    def record_failure(self, reason: str) -> None:
+        """Record that a vital part of the running node has ended."""
+        self._failure = reason
+        self._has_failed.set()
+
+    async def wait_for_failure(self) -> Internal:
+        """Wait until a vital part has ended; return the error with which the daemon exits."""
+        await self._has_failed.wait()
+        return Internal(f"the swarm node has failed, so the daemon exits: {self._failure}")
 
     def replace_node(self, node: SwarmNode) -> None:
         """Replace the stopped node, and wake the callers that are waiting on it."""

@@ -51,7 +51,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
 async def discard_node(env: SwarmEnv, node: SwarmNode) -> None:
     """Stop a node and delete its state."""
     await node.stop()
-    if node.has_wireguard and node.node_id:  # after an init or a join that failed late
+    if node.has_host_state and node.node_id:  # after an init or a join that failed late
         await env.remove_tasks(node.node_id)
     env.membership.node = None
     await env.file.clear()

@@ -1,5 +1,7 @@
 """A swarm node: its certificate, its session, and its manager if it has one.
 
+The features run beside them, through their hooks.
+
 The certificate defines the role: a manager runs while the certificate has the manager role. When
 a session message announces a different role, the node requests a new certificate.
 """
@@ -7,45 +9,33 @@ a session message announces a different role, the node requests a new certificat
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, assert_never
+from pathlib import Path
+from typing import assert_never
 
 import msgspec
 import structlog
 
-from agent.access.replica import AccessSync
-from agent.api_port.port import ApiPort
 from agent.core.addresses import split_host_port
-from agent.core.manager_link import ManagerPeers
 from agent.core.node_state import KnownManager, SavedNodeState
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
-from agent.health.diagnosis import DiagnosisEnv, diagnose
-from agent.health.monitor import HealthMonitor
-from agent.overlay.sync import OverlaySync
+from agent.hooks import Hooks
+from agent.link.connection import Connector, Relays
+from agent.link.core.manager_link import ManagerPeers
+from agent.link.messages import SessionMessage, SessionRequest
+from agent.link.relay_fallback import RelayFallback
+from agent.link.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.ports.certificates import Certificates
-from agent.ports.dispatcher import (
-    DispatcherClient,
-    DispatcherClientFactory,
-    Relays,
-    SessionMessage,
-    SessionRequest,
-)
 from agent.ports.manager import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
-from agent.stats.sampler import UsageSampler
-from agent.stats.traffic_sampler import TrafficSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
-from agent.swarm.relay_fallback import RelayFallback
+from agent.swarm.node_features import NodeFeatures, merge_loops
 from agent.swarm.role import RoleReconciler, StartupFuture
-from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
 from agent.swarm.write_retrier import WriteRetrier
-from agent.tasks.worker import TaskWorker
-from agent.tunnel.dialer import TunnelDialer
-from agent.wireguard.sync import WireGuardSync
 from skep.api.addresses import local_address
 from skep.api.errors import Internal, SkepError, Unavailable
 from skep.api.types.cluster_networks import HostNetworks
@@ -54,14 +44,17 @@ from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.pki.channels import Credentials
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
+from skep.process.components import Components
 from skep.process.notifier import Notifier
-from skep.process.tasks import first_error
+from skep.process.supervisor import Loops, LoopSupervisor
+from skep.process.tasks import first_error, unwrap_group
 
 log = structlog.get_logger(__name__)
 
 _EVENTS_RETRY_S = 1.0
 # How long requests wait for the local manager after a daemon start or a change of role.
 _STATUS_TIMEOUT_S = 20.0
+_START_S = 30.0
 _JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 
 
@@ -70,54 +63,48 @@ class NodeEnv:
     """The dependencies of a node.
 
     follow_events: republishes the local manager's events.
-    set_address_ranges: called with the swarm's address pools, the node subnets and this node's IP.
-    serve_tunnel:  opens a tunnel to the manager at an address, and serves it until it ends.
-    set_trust_policy: applies the policy, and returns whether it could also be stored.
+    on_failure:    is told why a vital part of a running node has ended, so that the daemon exits.
     """
 
     file: NodeFile
     certificates: Certificates
     launcher: ManagerLauncher
-    dispatchers: DispatcherClientFactory
+    connector: Connector
     relays: Relays
     clock: Clock
     random: RandomSource
     describe: Callable[[], Awaitable[NodeDescription]]
     host_networks: Callable[[], Awaitable[HostNetworks]]
-    track_mtu: Callable[[], Coroutine[Any, Any, None]]
-    set_cluster_mtu: Callable[[int], None]
-    set_address_ranges: Callable[[Sequence[str], Sequence[str], str], None]
-    worker: TaskWorker
+    supervisor: LoopSupervisor
     follow_events: Callable[[], Awaitable[None]]
-    serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
-    overlays: OverlaySync
-    wireguard: WireGuardSync
-    usage: UsageSampler
-    traffic: TrafficSampler
-    health: HealthMonitor
-    watch_disks: Callable[[], Coroutine[Any, Any, None]]
-    recover_hooks: Callable[[], Coroutine[Any, Any, None]]
-    access: AccessSync
-    api_port: ApiPort
-    report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
-    serve_images: Callable[[], Coroutine[Any, Any, None]]
-    collect_images: Callable[[], Coroutine[Any, Any, None]]
-    report_images: Callable[[DispatcherClient, str], Coroutine[Any, Any, None]]
-    set_trust_policy: Callable[[bytes], Awaitable[bool]]
-    set_compatibility_level: Callable[[str], Awaitable[None]]
+    on_failure: Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class LinkStatus:
+    """The other managers' addresses, and how the last session ended.
+
+    check_port:  raises SkepError unless host:port accepts a connection.
+    """
+
+    manager_addresses: Sequence[str]
+    last_error: str
+    is_refused: bool
+    check_port: Callable[[str], Awaitable[None]]
 
 
 class SwarmNode:
-    """Runs a swarm member's certificate renewal, session, task worker and local manager."""
+    """Runs a swarm member's certificate renewal, session, local manager and features."""
 
     def __init__(self, env: NodeEnv, state: SavedNodeState) -> None:
         self._env = env
         self.state = state
         self._changed = Notifier()
-        self._supervisor = Supervisor(env.launcher, env.clock, env.random, self._changed.notify)
+        self._manager = Supervisor(env.launcher, env.clock, env.random, self._changed.notify)
         self._relay_fallback = RelayFallback(env.relays, env.clock)
-        env.health.add_problem_source("the link to the leader", self._relay_fallback.list_problems)
-        self._tunnels = TunnelDialer(self._serve_tunnel)
+        self._features = NodeFeatures((), env.supervisor)
+        self.components = Components()
+        self._started_s: float | None = None
         self._task: asyncio.Task[None] | None = None
         self._session: ManagerSession | None = None
         self._has_session = False
@@ -129,8 +116,11 @@ class SwarmNode:
         self._announced_role: NodeRole | None = None
         self._announced_managers = state.managers
         self._managers_lock = asyncio.Lock()
-        self._trust_policy = b""
-        self._writes = WriteRetrier(env.clock)
+        self.writes = WriteRetrier(env.clock)
+
+    def set_features(self, features: Sequence[Hooks], components: Components) -> None:
+        """Add the features before the start. Routes get their components from `components`."""
+        self._features, self.components = NodeFeatures(features, self._env.supervisor), components
 
     def start(self, mode: StartMode) -> None:
         """Start the node; `wait_ready` returns the outcome."""
@@ -168,10 +158,10 @@ class SwarmNode:
         return SwarmStatus(
             in_swarm=True,
             role=self._env.certificates.role,
-            manager=self._supervisor.status.phase,
+            manager=self._manager.status.phase,
             has_session=self._has_session,
             is_expired=self._env.certificates.is_expired,
-            error=self._supervisor.status.error or self._membership_error or self._fatal_error,
+            error=self._manager.status.error or self._membership_error or self._fatal_error,
         )
 
     @property
@@ -179,22 +169,22 @@ class SwarmNode:
         """The error that keeps the node from opening a session or accepting tasks; "" if none."""
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
-        return self._env.worker.error_message
+        return self._features.error_message
 
     @property
-    def overlays(self) -> OverlaySync:
-        """The node's overlay networks."""
-        return self._env.overlays
+    def has_host_state(self) -> bool:
+        """Whether a feature has changed the host, so that even a failed join must leave."""
+        return self._features.has_host_state
 
     @property
-    def has_wireguard(self) -> bool:
-        """Whether the node has set up WireGuard."""
-        return self._env.wireguard.is_configured
+    def certificates(self) -> Certificates:
+        """The node's certificate and trusted roots."""
+        return self._env.certificates
 
     @property
-    def health(self) -> HealthMonitor:
-        """The node's health monitor."""
-        return self._env.health
+    def directory(self) -> Path:
+        """The directory of the node's files."""
+        return self._env.file.directory
 
     @property
     def node_id(self) -> str:
@@ -211,27 +201,27 @@ class SwarmNode:
         """The address of this node's VXLAN tunnel endpoint."""
         return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
 
-    async def diagnose(self, *, should_probe_paths: bool) -> list[NodeProblem]:
-        """Return the problems detected on this node, even if no manager is reachable."""
-        is_disconnected = self._has_session and not self._env.overlays.is_connected
-        env = DiagnosisEnv(
-            health=self._env.health,
-            clock=self._env.clock,
-            address=self.data_path_address,
-            manager_addresses=[
-                manager.address
-                for manager in self.state.managers
-                if manager.node_id != self.node_id
-            ],
-            check_port=self._env.dispatchers.check_port,
-            session_error=self._session_error if is_disconnected or not self._has_session else "",
-            is_refused=self._is_refused,
+    @property
+    def link_status(self) -> LinkStatus:
+        """The state of the link to the managers."""
+        others = [
+            manager.address for manager in self.state.managers if manager.node_id != self.node_id
+        ]
+        return LinkStatus(
+            others, self._session_error, self._is_refused, self._env.connector.check_port
         )
-        problems = await diagnose(env, should_probe_paths=should_probe_paths)
-        if env.is_refused:
-            return problems
-        reported_ids = [path.node_id for path in self._env.health.build_report().broken_paths]
-        return [*problems, *self._env.wireguard.list_unreachable_peers(reported_ids)]
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return warnings for a relayed link, and for the daemon's loops that have failed."""
+        failed_loops = (
+            NodeProblem(reason="loop-failed", message=failure.describe("its"), is_error=False)
+            for failure in self._env.supervisor.list_failures()
+        )
+        return [*self._relay_fallback.list_problems(), *failed_loops]
+
+    def resolve_manager(self, address: str) -> str:
+        """Return the address to dial for a manager: its own, the relay's, or a local one."""
+        return self._resolve_dial_address(self._relay_fallback.resolve(address))
 
     def is_own_manager(self, address: str) -> bool:
         """Return whether an address belongs to this node's own manager."""
@@ -251,7 +241,7 @@ class SwarmNode:
         """Wait until the node can attach containers; return False if an operator must intervene."""
         await self._changed.wait_for(lambda: self._has_session or self._needs_operator())
         if self._has_session:
-            await self._env.overlays.wait_until_connected()
+            await self._features.wait_for_networks()
         return self._has_session
 
     async def wait_ready(self) -> None:
@@ -285,7 +275,7 @@ class SwarmNode:
     async def on_unlocked(self, unlock_key: str) -> None:
         """Record that the manager accepted the unlock key, and decrypt the node's key with it."""
         await self._env.certificates.unlock(unlock_key)
-        self._supervisor.on_unlocked()
+        self._manager.on_unlocked()
 
     def _is_status_known(self) -> bool:
         status = self.status
@@ -304,7 +294,7 @@ class SwarmNode:
     def _is_ready_or_stopped(self) -> bool:
         if self._task is None or self._task.done():
             return True
-        phase = self._supervisor.status.phase
+        phase = self._manager.status.phase
         if phase is ManagerPhase.LOCKED:
             return True
         is_manager_ready = phase is ManagerPhase.SERVING or not self.status.is_manager
@@ -313,9 +303,22 @@ class SwarmNode:
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
         if error is not None:
-            self._fatal_error = str(error)
+            cause = unwrap_group(error)
+            self._fatal_error = str(cause) or type(cause).__name__
             log.error("swarm.failed", error=self._fatal_error, exc_info=_get_exc_info(error))
+            if self._has_been_running():
+                self._env.on_failure(self._fatal_error)
         self._changed.notify()
+
+    def _has_been_running(self) -> bool:
+        """Return whether a restart of the daemon is likely to bring the node back.
+
+        A node that fails while it starts would fail again, as with a damaged file. Its daemon keeps
+        running, so that it can show the error, and the node can leave.
+        """
+        if self._started_s is None:
+            return False
+        return self._has_session or self._env.clock.now_s() - self._started_s > _START_S
 
     async def _run(self, mode: StartMode) -> None:
         try:
@@ -323,27 +326,25 @@ class SwarmNode:
                 await self._load_or_request_certificate(should_retry=isinstance(mode, ResumeSwarm))
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
-                group.create_task(self._env.track_mtu(), name="swarm.mtu")
-                group.create_task(self._env.worker.run(), name="swarm.tasks")
-                group.create_task(self._env.watch_disks(), name="swarm.disks")
-                group.create_task(self._env.recover_hooks(), name="swarm.backup_hooks")
-                group.create_task(self._env.overlays.run(), name="swarm.overlays")
-                group.create_task(self._env.traffic.run(), name="swarm.traffic")
-                group.create_task(self._env.health.repeat_checks(), name="swarm.health")
-                group.create_task(self._tunnels.run(), name="swarm.tunnels")
-                group.create_task(self._env.serve_images(), name="swarm.images")
-                group.create_task(self._env.collect_images(), name="swarm.image_cleanup")
-                group.create_task(self._run_session(), name="swarm.session")
-                group.create_task(self._follow_events(), name="swarm.events")
-                group.create_task(self._writes.run(), name="swarm.writes")
-                group.create_task(
-                    self._env.certificates.run_renewal(self._list_dial_addresses),
-                    name="swarm.certificate",
-                )
+                self._started_s = self._env.clock.now_s()
+                for run in self._features.vital_loops:
+                    group.create_task(run(), name="swarm.vital")
+                group.create_task(self._run_supervised_loops(), name="swarm.loops")
         except BaseExceptionGroup as errors:
             if (first := first_error(errors, SkepError)) is None:
                 raise
             raise first from errors
+
+    async def _run_supervised_loops(self) -> None:
+        own_loops: Loops = {
+            "session": self._run_session,
+            "certificate renewal": partial(
+                self._env.certificates.run_renewal, self._list_dial_addresses
+            ),
+            "cluster events": self._follow_events,
+            "delayed writes": self.writes.run,
+        }
+        await self._env.supervisor.run(merge_loops((self._features.loops, own_loops)))
 
     async def _load_or_request_certificate(self, *, should_retry: bool) -> None:
         """Load the node's certificate, or request one from the CA if a join is pending.
@@ -383,7 +384,7 @@ class SwarmNode:
             advertise=self.state.advertise,
         )
         reconciler = RoleReconciler(
-            self._supervisor, self._env.certificates, self._env.file, self._list_join_addresses
+            self._manager, self._env.certificates, self._env.file, self._list_join_addresses
         )
         match mode:
             case CreateSwarm(init_json=init_json):
@@ -402,74 +403,36 @@ class SwarmNode:
         await self._save(self.state)
 
     async def _run_session(self) -> None:
-        await self._env.overlays.restore()
-        while self._env.certificates.credentials is None:
-            await self._env.certificates.changed()
+        if self._session is None:  # otherwise the loop has failed, and resumes its session
+            await self._features.start()
+            while self._env.certificates.credentials is None:
+                await self._env.certificates.changed()
+            self._session = self._create_session()
+        await self._session.run()
+
+    def _create_session(self) -> ManagerSession:
         peers = ManagerPeers().with_managers(
             (manager.node_id, manager.address) for manager in self.state.managers
         )
-        self._session = ManagerSession(
+        return ManagerSession(
             SessionEnv(
-                dispatchers=self._env.dispatchers,
+                connector=self._env.connector,
                 clock=self._env.clock,
                 random=self._env.random,
-                credentials=self._get_credentials,
+                credentials=self.get_credentials,
                 credentials_changed=self._wait_for_new_credentials,
                 build_request=self._build_session_request,
                 on_message=self._on_session_message,
                 on_session_lost=self._on_session_lost,
-                session_loops=self._session_loops,
-                send_heartbeat=self._send_heartbeat,
-                before_heartbeat=self._schedule_samples,
+                session_loops=self._features.start_session,
+                send_heartbeat=self._features.send_heartbeat,
+                before_heartbeat=self._features.schedule_heartbeat,
                 dial_address=self._resolve_dial_address,
                 is_own_manager=self.is_own_manager,
                 relay_fallback=self._relay_fallback,
             ),
             peers,
         )
-        await self._session.run()
-
-    def _session_loops(
-        self, dispatcher: DispatcherClient, session_id: str
-    ) -> list[Coroutine[Any, Any, None]]:
-        subscriptions = self._tunnels.handle_tunnel_requests(
-            dispatcher.listen_for_requests(session_id)
-        )
-        wireguard = self._env.wireguard
-        return [
-            *self._env.worker.session_loops(dispatcher, session_id),
-            self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
-            *wireguard.hold_back(partial(self._env.overlays.session_loops, dispatcher, session_id)),
-            wireguard.run(dispatcher, session_id, is_relayed=self._relay_fallback.is_active),
-            self._env.usage.run(),
-            self._env.health.run(dispatcher, session_id),
-            self._env.report_volumes(dispatcher),
-            self._env.report_images(dispatcher, session_id),
-            self._env.access.run(dispatcher, session_id, self._writes.schedule),
-            self._env.api_port.run_session(dispatcher, session_id),
-        ]
-
-    def _schedule_samples(self, delay_s: float) -> None:
-        self._env.usage.schedule(delay_s)
-        self._env.traffic.schedule(delay_s)
-
-    async def _send_heartbeat(
-        self, dispatcher: DispatcherClient, session_id: str, timeout_s: float
-    ) -> float:
-        connections, usage = self._env.overlays.connections, self._env.usage.take_report()
-        traffic = self._env.traffic.buffer
-        reports, sent_ns = traffic.list_reports(self._env.clock.now_s()), self._env.clock.now_ns()
-        reply = await connections.send_heartbeat(dispatcher, session_id, timeout_s, usage, reports)
-        traffic.confirm()
-        traffic.task_period_s = reply.task_traffic_period_s
-        offset = self._env.health.clock_offset
-        offset.record(sent_ns, self._env.clock.now_ns(), reply.leader_time_ns)
-        self._env.usage.period_s = reply.usage_period_s
-        return reply.period_s
-
-    async def _serve_tunnel(self, address: str) -> None:
-        dial_address = self._resolve_dial_address(self._relay_fallback.resolve(address))
-        await self._env.serve_tunnel(dial_address, self._get_credentials())
 
     async def _follow_events(self) -> None:
         while True:
@@ -482,9 +445,10 @@ class SwarmNode:
 
     async def _build_session_request(self, previous_session_id: str) -> SessionRequest:
         host, _ = split_host_port(self.state.advertise, 0)
+        description = await self._features.describe(await self._env.describe())
         return SessionRequest(
             description=msgspec.structs.replace(
-                await self._env.describe(), TLSInfo=self._env.certificates.tls_info()
+                description, TLSInfo=self._env.certificates.tls_info()
             ),
             previous_session_id=previous_session_id,
             address=host,
@@ -494,18 +458,8 @@ class SwarmNode:
         )
 
     async def _on_session_message(self, message: SessionMessage) -> None:
-        # Enable access control first: the node must not count as joined before it enforces it.
-        await self._env.access.set_enabled(is_enabled=message.has_access_policy)
-        await self._writes.attempt(self._env.access.save)
-        self._env.api_port.set_order(message.api_port)
-        self._trust_policy = message.trust_policy
-        await self._writes.attempt(self._set_trust_policy)
-        await self._env.set_compatibility_level(message.compatibility_level)
-        self._env.health.jitter_s = message.reconnect_window_s
-        self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
-        self._env.overlays.heartbeat_s = message.heartbeat_s
-        self._env.set_cluster_mtu(message.link_mtu)
-        self._env.wireguard.set_enabled(is_enabled=message.has_wireguard)
+        # The features come first: the node must not count as joined before it enforces the policy.
+        await self._features.apply_settings(message)
         self._has_session = True
         self._is_refused = False
         self._membership_error = ""
@@ -514,18 +468,14 @@ class SwarmNode:
             self._status_deadline_s = asyncio.get_running_loop().time() + _STATUS_TIMEOUT_S
         self._announced_role = message.role
         await certificates.update_roots(message.roots)
-        await self._writes.attempt(certificates.save_roots)
+        await self.writes.attempt(certificates.save_roots)
         if message.renew_certificate or message.role is not certificates.role:
             certificates.request_renewal()
         managers = tuple(KnownManager(*manager) for manager in message.managers)
         if managers and managers != self._announced_managers:
             self._announced_managers = managers
-            self._tunnels.prune_tunnels(dict(message.managers))
-            await self._writes.attempt(self._save_managers)
+            await self.writes.attempt(self._save_managers)
         self._changed.notify()
-
-    async def _set_trust_policy(self) -> bool:
-        return await self._env.set_trust_policy(self._trust_policy)
 
     async def _save_managers(self) -> bool:
         async with self._managers_lock:
@@ -544,7 +494,8 @@ class SwarmNode:
         self._membership_error = error.message if self._is_refused else ""
         self._changed.notify()
 
-    def _get_credentials(self) -> Credentials:
+    def get_credentials(self) -> Credentials:
+        """Return the node's certificate and key. They exist whenever the node has a session."""
         credentials = self._env.certificates.credentials
         assert credentials is not None
         return credentials
@@ -568,8 +519,7 @@ class SwarmNode:
         return local_address(self.state.listen)
 
     def _list_dial_addresses(self) -> list[str]:
-        addresses = map(self._relay_fallback.resolve, self._list_manager_addresses())
-        return [self._resolve_dial_address(address) for address in addresses]
+        return [*map(self.resolve_manager, self._list_manager_addresses())]
 
     def _list_join_addresses(self) -> list[str]:
         others = [

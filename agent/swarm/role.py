@@ -65,8 +65,9 @@ class RoleReconciler:
     ) -> None:
         async with race(
             self._supervisor.run(arguments, first_ready), self._wait_for_role(NodeRole.WORKER)
-        ):
-            pass
+        ) as (running, _):
+            if running.done():
+                running.result()  # a failure is no demotion, which would delete the Raft log
         if first_ready is not None:
             # The supervisor ended by itself because the first manager failed.
             first_ready.result()

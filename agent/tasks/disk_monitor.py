@@ -6,8 +6,10 @@ import asyncio
 
 import structlog
 
-from agent.ports.dispatcher import DispatcherClient
+from agent.link.link import Link
 from agent.ports.task_storage import TaskRecordStore
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import PauseRequest
 from skep.api.errors import SkepError
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
@@ -15,7 +17,6 @@ from skep.process.notifier import Notifier
 log = structlog.get_logger(__name__)
 
 _CHECK_INTERVAL_S = 5.0
-_PAUSE_TIMEOUT_S = 3.0
 
 
 class DiskFailureMonitor:
@@ -46,7 +47,7 @@ class DiskFailureMonitor:
                 await self._check()
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
-    async def pause_until_recovered(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def pause_until_recovered(self, link: Link) -> None:
         """Wait for a disk failure, ask the managers to pause this node, and wait for recovery.
 
         A paused node keeps its tasks, but is assigned no new ones. This call returns when the disk
@@ -55,7 +56,7 @@ class DiskFailureMonitor:
         Errors:  SkepError if the RPC fails.
         """
         await self._changed.wait_for(lambda: bool(self.error_message))
-        await dispatcher.pause(session_id, _PAUSE_TIMEOUT_S)
+        await link.call(calls.PAUSE, PauseRequest(session_id=link.session_id))
         await self._changed.wait_for(lambda: not self.error_message)
 
     async def _check(self) -> None:

@@ -11,14 +11,11 @@ from dataclasses import replace
 import structlog
 
 from agent.core.task_to_container import LABEL_PREFIX
-from agent.ports.dispatcher import (
-    DispatcherClient,
-    LogSubscriptionMessage,
-    PublishLogsMessage,
-    SessionClosed,
-)
+from agent.link.link import Link
 from agent.ports.executor import END_OF_BACKLOG, TaskLogReader
+from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage, chunks_to_wire
 from agent.tasks.runner import TaskRunner
+from protos import calls
 from skep.api.errors import NotFound, SkepError
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.kept_logs import STREAM_PREFIX
@@ -50,13 +47,8 @@ class LogPublisher:
         self._find_runner = find_runner
         self._task_changed = task_changed
 
-    async def run(
-        self,
-        dispatcher: DispatcherClient,
-        session_id: str,
-        subscriptions: AsyncIterator[LogSubscriptionMessage],
-    ) -> None:
-        """Serve subscriptions during a session. Errors: the SkepError that ends it."""
+    async def run(self, link: Link, subscriptions: AsyncIterator[LogSubscriptionMessage]) -> None:
+        """Serve subscriptions until their stream ends. Errors: those of the stream."""
         senders: dict[str, list[asyncio.Task[None]]] = {}
         try:
             async for subscription in subscriptions:
@@ -64,7 +56,7 @@ class LogPublisher:
                     for sender in senders.pop(subscription.subscription_id, []):
                         sender.cancel()
                     continue
-                new_sender = asyncio.create_task(self._send(dispatcher, session_id, subscription))
+                new_sender = asyncio.create_task(self._send(link, subscription))
                 previous = senders.get(subscription.subscription_id, [])
                 active = [sender for sender in previous if not sender.done()]
                 senders[subscription.subscription_id] = [*active, new_sender]
@@ -73,18 +65,15 @@ class LogPublisher:
             for sender in remaining:
                 sender.cancel()
             await asyncio.gather(*remaining, return_exceptions=True)
-        raise SessionClosed
 
-    async def _send(
-        self, dispatcher: DispatcherClient, session_id: str, subscription: LogSubscriptionMessage
-    ) -> None:
+    async def _send(self, link: Link, subscription: LogSubscriptionMessage) -> None:
         """Send the logs of one subscription until they end."""
         queue: asyncio.Queue[PublishLogsMessage | None] = asyncio.Queue(_QUEUE_SIZE)
         reader = asyncio.create_task(self._read_all(subscription, queue))
         try:
-            await dispatcher.publish_logs(
-                session_id, subscription.subscription_id, _iter_queue(queue, subscription.options)
-            )
+            chunks = _iter_queue(queue, subscription.options)
+            requests = chunks_to_wire(link.session_id, subscription.subscription_id, chunks)
+            await link.upload(calls.PUBLISH_LOGS, requests)
         except NotFound:
             log.debug("logs.nobody_reads", reading_id=subscription.subscription_id)
         except SkepError as error:

@@ -5,7 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from agent.ports.dispatcher import DispatcherClient
+from agent.link.link import Link
+from agent.tasks.assignments_wire import statuses_to_wire
+from protos import calls
+from skep.api.errors import Overloaded
 from skep.api.types.tasks import TaskStatus
 from skep.process.notifier import Notifier
 
@@ -36,7 +39,7 @@ class Reporter:
         """Wait until the task's latest status has been sent or discarded."""
         await self._dequeued.wait_for(lambda: task_id not in self._pending)
 
-    async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def run(self, link: Link) -> None:
         """Send status updates until the session fails. Errors: SkepError if an RPC fails."""
         while True:
             await self._has_pending.wait()
@@ -44,8 +47,12 @@ class Reporter:
             if not batch:
                 self._has_pending.clear()
                 continue
-            await dispatcher.update_task_status(session_id, batch)
-            self._acknowledge(batch)
+            try:
+                await link.call(calls.REPORT_TASKS, statuses_to_wire(link.session_id, batch))
+            except Overloaded as error:
+                await link.wait_out(error)
+            else:
+                self._acknowledge(batch)
 
     def _acknowledge(self, batch: Mapping[str, TaskStatus]) -> None:
         for task_id, status in batch.items():

@@ -7,10 +7,10 @@ assignments and statuses are on disk. Secrets are kept in memory only.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Coroutine, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
 
 import structlog
 from msgspec.structs import replace
@@ -23,8 +23,8 @@ from agent.core.task_to_container import (
     build_task_container,
     list_http_ports,
 )
+from agent.link.link import Link
 from agent.overlay.sync import OverlaySync
-from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.executor import Executor, TaskLogReader
 from agent.ports.task_storage import (
     CredentialFiles,
@@ -36,6 +36,7 @@ from agent.ports.task_storage import (
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
+from agent.tasks.assignments_wire import assignments_from_wire
 from agent.tasks.claimed_volumes import needs_fresh_assignment
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_monitor import DiskFailureMonitor
@@ -43,16 +44,20 @@ from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner
 from agent.volumes.node_volumes import NodeVolumes
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import AssignmentsRequest
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.wire_version import VERSION
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
-from skep.process.tasks import wait_first
+from skep.process.supervisor import Loops
+from skep.process.tasks import wait_first, wait_forever
 from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
@@ -152,33 +157,33 @@ class TaskWorker:
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
-                group.create_task(self._disk.run(), name="disk")
-                if self._env.volumes is not None:
-                    group.create_task(self._env.volumes.run(), name="volumes")
                 await self._restore()
                 self._restored.set()
-                await asyncio.get_running_loop().create_future()
+                await wait_forever()
         finally:
             await self._env.sockets.close_all()
             await self._env.records.close()
             await self._credentials.close()
 
-    def session_loops(
-        self, dispatcher: DispatcherClient, session_id: str
-    ) -> list[Coroutine[Any, Any, None]]:
-        """Return the loops of a session: apply assignments, and report statuses.
+    def list_loops(self) -> Loops:
+        """Return the optional loops that accompany `run`."""
+        return {"disk probe": self._disk.run}
 
-        Each loop raises a SkepError if one of its RPCs fails. The last loop returns when the disk
-        has recovered from a failure, which restarts the session.
+    def list_session_loops(self, link: Link) -> Loops:
+        """Return the optional loops of a session."""
+        return {"identity tokens": partial(self._credentials.issuer.use_session, link)}
+
+    async def follow_assignments(self, link: Link) -> None:
+        """Apply assignments and report statuses. Errors: those of the link.
+
+        It returns when the disk has recovered from a failure, so that the session starts again.
         """
         assignments_received = asyncio.Event()
-        return [
-            self._receive_assignments(dispatcher, session_id, assignments_received),
-            self._report(dispatcher, session_id, assignments_received),
-            self._credentials.issuer.use_session(dispatcher),
-            *([self._env.volumes.use_session(dispatcher)] if self._env.volumes else ()),
-            self._disk.pause_until_recovered(dispatcher, session_id),
-        ]
+        await wait_first(
+            self._receive_assignments(link, assignments_received),
+            self._report(link, assignments_received),
+            self._disk.pause_until_recovered(link),
+        )
 
     async def apply_assignments(self, messages: Sequence[AssignmentsMessage]) -> None:
         """Apply one assignments update, which may span several messages.
@@ -281,32 +286,28 @@ class TaskWorker:
             if not needs_fresh_assignment(task, status.State):
                 self._start_runner(task_id)
 
-    async def _report(
-        self, dispatcher: DispatcherClient, session_id: str, assignments_received: asyncio.Event
-    ) -> None:
+    async def _report(self, link: Link, assignments_received: asyncio.Event) -> None:
         """Start reporting task statuses once the first assignments have been received.
 
         A cluster restored from a backup may not know all stored tasks, and rejects their statuses.
         """
         await assignments_received.wait()
-        await self._reporter.run(dispatcher, session_id)
+        await self._reporter.run(link)
 
-    async def _receive_assignments(
-        self, dispatcher: DispatcherClient, session_id: str, assignments_received: asyncio.Event
-    ) -> None:
+    async def _receive_assignments(self, link: Link, assignments_received: asyncio.Event) -> None:
         messages: list[AssignmentsMessage] = []
         await self._restored.wait()
         try:
-            async for message in dispatcher.assignments(session_id):
-                messages.append(message)
+            request = AssignmentsRequest(session_id=link.session_id, version=VERSION)
+            async for message in link.watch(calls.WATCH_ASSIGNMENTS, request):
+                messages.append(assignments_from_wire(message))
                 if not message.more_follows:
                     await self.apply_assignments(messages)
                     assignments_received.set()
                     messages = []
         except Unsupported as error:
             log.warning("tasks.not_assigned", reason=error.message)
-            await asyncio.get_running_loop().create_future()
-        raise SessionClosed
+            await wait_forever()
 
     def _add_or_update(self, task: AssignedTask) -> None:
         runner = self._runners.get(task.ID)
@@ -363,9 +364,12 @@ class TaskWorker:
                 await runner.remove()
                 self._credentials.release(runner.task.ID)
                 await self._env.records.remove([runner.task.ID])
-            except SkepError as error:
+            except Exception as error:  # must not cancel the other tasks of the task group
                 failures += 1
-                log.warning("task.not_removed", task_id=runner.task.ID, error=error.message)
+                is_bug = not isinstance(error, SkepError)
+                log.warning(
+                    "task.not_removed", task_id=runner.task.ID, error=str(error), exc_info=is_bug
+                )
                 await self._env.clock.sleep(_REMOVE_BACKOFF.delay_s(failures, self._env.random()))
             else:
                 return

@@ -7,9 +7,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 
 import structlog
 
-from agent.ports.dispatcher import LogSubscriptionMessage, TunnelRequest
+from agent.link.link import Link
+from agent.tasks.log_messages import LogSubscriptionMessage, subscription_from_wire
 from agent.tunnel.server import TunnelServer
+from protos import calls
 from protos.errors import translate_rpc_errors
+from protos.skep.v1.logs_pb2 import DialTarget, LogsListenRequest
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import Multiplexer, TunnelStream
 from skep.api.errors import SkepError
@@ -38,17 +41,20 @@ class TunnelDialer:
         finally:
             await cancel(*self._manager_ids)
 
-    async def handle_tunnel_requests(
-        self, requests: AsyncIterator[LogSubscriptionMessage | TunnelRequest]
-    ) -> AsyncIterator[LogSubscriptionMessage]:
-        """Open a tunnel for each `TunnelRequest`, and pass log subscriptions through."""
-        async for request in requests:
-            if isinstance(request, TunnelRequest):
-                tunnel = asyncio.create_task(self._serve(request), name="swarm.tunnel")
-                self._manager_ids[tunnel] = request.manager_id
-                tunnel.add_done_callback(self._manager_ids.pop)
+    async def follow_orders(self, link: Link) -> AsyncIterator[LogSubscriptionMessage]:
+        """Open the tunnels that the leader orders, and yield its log subscriptions."""
+        request = LogsListenRequest(session_id=link.session_id, can_dial=True)
+        async for order in link.watch(calls.WATCH_ORDERS, request):
+            if order.HasField("dial"):
+                self.open(order.dial)
             else:
-                yield request
+                yield subscription_from_wire(order)
+
+    def open(self, target: DialTarget) -> None:
+        """Open a tunnel to a manager in the background."""
+        tunnel = asyncio.create_task(self._serve(target), name="swarm.tunnel")
+        self._manager_ids[tunnel] = target.manager_id
+        tunnel.add_done_callback(self._manager_ids.pop)
 
     def prune_tunnels(self, manager_ids: Collection[str]) -> None:
         """Close the tunnels to nodes that are no longer managers."""
@@ -56,7 +62,7 @@ class TunnelDialer:
             if manager_id not in manager_ids and not tunnel.cancelling():
                 tunnel.cancel()
 
-    async def _serve(self, request: TunnelRequest) -> None:
+    async def _serve(self, request: DialTarget) -> None:
         try:
             await self._serve_tunnel(request.address)
         except SkepError as error:

@@ -13,7 +13,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.task_to_container import LABEL_PREFIX, TaskContainer
-from agent.ports.dispatcher import DispatcherClient
+from agent.link.link import Link
 from agent.volumes.core.mounts import PublishedPath, rewrite_cluster_mounts
 from agent.volumes.core.steps import (
     NO_TASK,
@@ -26,6 +26,8 @@ from agent.volumes.core.steps import (
 )
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import VolumesWatchRequest
 from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_volumes import MAX_ERROR_LENGTH, AssignedVolume
@@ -107,6 +109,7 @@ class NodeVolumes:
             await self._is_active.wait()
         mounted = VolumeMountState(may_be_mounted=True)
         self._states = dict.fromkeys(await self.plugins.restore(), mounted)
+        self._busy_ids.clear()  # left over if this loop has failed
         self._is_restored.set()
         await self._has_assignments.wait()
         async with asyncio.TaskGroup() as group:
@@ -117,20 +120,10 @@ class NodeVolumes:
                         group.create_task(self._reconcile(id_), name=f"volume:{id_}")
                 await self._changed.wait()
 
-    async def use_session(self, dispatcher: DispatcherClient) -> None:
-        """Receive publications and send reports until cancelled.
-
-        Errors are not fatal, because older managers do not implement these RPCs.
-        """
+    async def use_session(self, link: Link) -> None:
+        """Receive publications and send reports until cancelled. Errors: those of the link."""
         await self._is_restored.wait()
-        failures = 0
-        while True:
-            try:
-                await wait_first(self._receive(dispatcher), self._report(dispatcher))
-            except SkepError as error:
-                log.info("volumes.not_synced", error=error.message)
-            failures += 1
-            await self._clock.sleep(_BACKOFF.delay_s(failures, 0))
+        await wait_first(self._receive(link), self._report(link))
 
     async def acquire(self, task: AssignedTask, container: TaskContainer) -> TaskContainer:
         """Wait for a task's volumes, hold them until `release`, and add them to its container.
@@ -170,20 +163,20 @@ class NodeVolumes:
                 raise Unavailable(f"cannot mount the cluster volume {attachment.Source}: {reason}")
             await wait_first(self._changed.subscribe(), self._clock.sleep(_POLL_S))
 
-    async def _receive(self, dispatcher: DispatcherClient) -> None:
-        async for volumes in dispatcher.watch_volumes():
+    async def _receive(self, link: Link) -> None:
+        async for volumes in link.watch(calls.WATCH_VOLUMES, VolumesWatchRequest()):
             self._assigned = {volume.ID: volume for volume in volumes}
             self._has_assignments.set()
             self._changed.notify()
 
-    async def _report(self, dispatcher: DispatcherClient) -> None:
+    async def _report(self, link: Link) -> None:
         while True:
             changed = self._changed.subscribe()
             for volume in [*self._assigned.values()]:
                 consumers = self._list_consumers(volume.ID) if volume.EndedTaskIDs else ()
                 may_run = self._admitted_task_ids.union(consumers).__contains__
                 if report := build_report(volume, self._states.get(volume.ID, _ABSENT), may_run):
-                    await dispatcher.report_volume(report)
+                    await link.call(calls.REPORT_VOLUME, report)
             if any(volume.EndedTaskIDs for volume in self._assigned.values()):
                 await wait_first(changed, self._clock.sleep(_POLL_S))  # poll for container exits
             else:

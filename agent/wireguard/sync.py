@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
-from typing import Any, Final, Never
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
+from typing import Final, Never
 
 import structlog
 from msgspec.structs import replace
 
-from agent.ports.dispatcher import DispatcherClient, SessionClosed
+from agent.link.link import Link
 from agent.ports.wireguard import WireGuardDevice
 from agent.wireguard.core.updates import (
     add_routes,
@@ -17,6 +18,7 @@ from agent.wireguard.core.updates import (
     describe_unreachable,
     merge_update,
 )
+from protos import calls
 from skep.api.errors import SkepError
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.wireguard import WireGuardConfig, WireGuardPhase
@@ -24,11 +26,11 @@ from skep.api.types.wireguard_sync import WireGuardReport, WireGuardUpdate, Wire
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
+from skep.process.supervisor import Loop, Loops
 from skep.process.tasks import run_to_completion, wait_first
 
 log = structlog.get_logger(__name__)
 
-Loop = Coroutine[Any, Any, None]
 
 _BACKOFF: Final = Backoff(initial_s=0.5, max_s=5.0, jitter=0)
 # Every node reports each join, so the nodes of a large cluster collect changes for longer.
@@ -85,51 +87,48 @@ class WireGuardSync:
         is_probed = config.Phase.carries_traffic
         return describe_unreachable(config, peer_ids - {*reported_ids} if is_probed else peer_ids)
 
-    def hold_back(self, list_loops: Callable[[], Sequence[Loop]]) -> Sequence[Loop]:
+    def hold_back(self, loops: Loops) -> Loops:
         """Delay the overlays' loops of a new session until the node knows the cluster's phase.
 
         Otherwise a node that joins, or has missed the switch, would begin to send in the clear.
         """
         if not self._is_enabled or (self._config and self._config.Phase.carries_traffic):
-            return list_loops()
+            return loops
         self._applied_version, self._config = 0, None
 
-        async def run_later() -> None:
+        async def run_later(loop: Loop) -> None:
             await self._changed.wait_for(lambda: self._config is not None or not self._is_enabled)
-            await wait_first(*list_loops())
+            await loop()
 
-        return [run_later()]
+        return {name: partial(run_later, loop) for name, loop in loops.items()}
 
-    async def run(
-        self, dispatcher: DispatcherClient, session_id: str, *, is_relayed: bool
-    ) -> Never:
-        """Follow the leader while the session lasts. Dispatcher errors propagate."""
+    async def run(self, link: Link) -> Never:
+        """Follow the leader while the session lasts. Errors: those of the link."""
         while True:
             if self._is_enabled:
-                follow = self._follow(dispatcher, session_id, is_relayed=is_relayed)
+                follow = self._follow(link)
                 await wait_first(follow, self._changed.wait_for(lambda: not self._is_enabled))
             else:
                 await self._remove()
                 await self._changed.wait_for(lambda: self._is_enabled)
 
-    async def _follow(
-        self, dispatcher: DispatcherClient, session_id: str, *, is_relayed: bool
-    ) -> None:
+    async def _follow(self, link: Link) -> None:
         self._applied_version, received = 0, asyncio.Event()
         digest = b"" if self._state is None else self._state.Digest
-        request = WireGuardWatchRequest(SessionID=session_id, Digest=digest, IsRelayed=is_relayed)
+        request = WireGuardWatchRequest(
+            SessionID=link.session_id, Digest=digest, IsRelayed=link.is_relayed
+        )
 
         async def receive() -> None:
-            async for update in dispatcher.watch_wireguard(request):
+            async for update in link.watch(calls.WATCH_WIREGUARD, request):
                 self._state = merge_update(self._state, update)
                 received.set()
-            raise SessionClosed
 
         is_tried = asyncio.Event()
         await wait_first(
             receive(),
             self._apply_updates(received, is_tried),
-            self._send_reports(dispatcher, session_id, is_tried),
+            self._send_reports(link, is_tried),
         )
 
     async def _apply_updates(self, received: asyncio.Event, is_tried: asyncio.Event) -> Never:
@@ -179,23 +178,25 @@ class WireGuardSync:
         elif not keys.next and keys.current == state.RetiredKey:
             await self._device.prepare_next_key()
 
-    async def _send_reports(
-        self, dispatcher: DispatcherClient, session_id: str, is_tried: asyncio.Event
-    ) -> Never:
+    async def _send_reports(self, link: Link, is_tried: asyncio.Event) -> Never:
         await is_tried.wait()
-        sent: WireGuardReport | None = None
-        while True:
-            if (report := self._build_report()) != sent:
-                await dispatcher.report_wireguard(replace(report, SessionID=session_id))
-                sent = report
-            keys = report.PublicKey, report.NextPublicKey
-            await self._wait_until(lambda: self._build_report() != sent)  # noqa: B023 - awaited here
+
+        def build() -> WireGuardReport:
+            return replace(self._build_report(), SessionID=link.session_id)
+
+        async def fetch() -> WireGuardReport:
+            return build()
+
+        async def wait_for_change(sent: WireGuardReport) -> None:
+            await self._wait_until(lambda: build() != sent)
             delay_s = _REPORT_DELAY_PER_PEER_S * len(self._config.Peers if self._config else ())
             # Peers wait for a new key, so it is reported at once.
+            keys = sent.PublicKey, sent.NextPublicKey
             await wait_first(
-                self._clock.sleep(delay_s),
-                self._wait_until(lambda: self._device.keys != keys),  # noqa: B023 - awaited here
+                self._clock.sleep(delay_s), self._wait_until(lambda: self._device.keys != keys)
             )
+
+        await link.report(calls.REPORT_WIREGUARD, fetch, wait_for_change)
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
         await wait_first(

@@ -11,23 +11,30 @@ import asyncio
 import random
 import ssl
 import time
-from collections.abc import Coroutine
+from collections.abc import AsyncIterator, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 
-from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.core.manager_link import ManagerPeers
-from agent.ports.dispatcher import DispatcherClient, SessionClosed, SessionMessage, SessionRequest
-from agent.swarm.session import ManagerSession, SessionEnv
+from agent.inventory.reporter import VolumeReporter
+from agent.link.core.manager_link import ManagerPeers
+from agent.link.grpc_connection import GrpcConnector
+from agent.link.link import Link
+from agent.link.messages import SessionMessage, SessionRequest
+from agent.link.session import ManagerSession, SessionEnv
 from bench.scale.traffic import SimulatedGateway
-from protos.errors import translate_rpc_errors
+from protos import calls
+from protos.overlay import report_to_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
-from protos.skep.v1.overlay_pb2 import OverlayRequest
+from protos.skep.v1.images_pb2 import ImagesWatchRequest
+from protos.skep.v1.logs_pb2 import LogsListenRequest
+from protos.skep.v1.overlay_pb2 import ConfirmRequest, KeepRequest, OverlayRequest
 from skep.api.errors import Overloaded, SkepError
+from skep.api.types.cluster_images import ImageReport, ReportedImage
 from skep.api.types.gateway import GatewayReport
+from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.nodes import EngineDescription, NodeDescription, Platform
 from skep.api.types.resources import ResourceObject
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
@@ -36,7 +43,7 @@ from skep.pki.certificates import MANAGER_NAME, tls_info
 from skep.pki.channels import SESSION_PING_INTERVAL_S, Credentials, open_session_channel
 from skep.pki.ssl_context import load_credentials
 from skep.process.clock import SystemClock
-from skep.transport.any_stub import AnyStub
+from skep.process.notifier import Notifier
 from skep.transport.channel import Channel
 
 _CONTAINER_START_S = 0.1
@@ -48,6 +55,17 @@ _SAMPLE = wire.UsageSample(
     receive_bytes_per_s=20e3,
     transmit_bytes_per_s=50e3,
 )
+# Each node has ten images from a registry, and two named volumes.
+_IMAGES = [
+    ReportedImage(
+        Repository=f"docker.io/library/app{number}",
+        Tag="",
+        Digest=f"sha256:{number:064x}",
+        Platforms=("linux/amd64",),
+    )
+    for number in range(10)
+]
+_VOLUMES = [ReportedVolume(Name=name) for name in ("cache", "data")]
 _STOPPED = msgspec.msgpack.encode(TaskStatus(State=TaskState.SHUTDOWN, Message="shutdown"))
 
 
@@ -108,7 +126,7 @@ class SimulatedAgent:
     async def run(self) -> None:
         """Keep a session until cancelled."""
         env = SessionEnv(
-            dispatchers=GrpcDispatchers(self._open_channel),
+            connector=GrpcConnector(self._open_channel),
             clock=SystemClock(),
             random=random.random,
             credentials=lambda: self._credentials,
@@ -154,46 +172,42 @@ class SimulatedAgent:
     def _record_error(self, error: SkepError) -> None:
         self._shared.counts.last_error = error.message
 
-    def _list_session_loops(
-        self, client: DispatcherClient, session_id: str
-    ) -> list[Coroutine[Any, Any, None]]:
+    def _list_session_loops(self, link: Link) -> list[Coroutine[Any, Any, None]]:
+        """Return the streams and reports of a healthy node without WireGuard or a policy."""
         self._sampled_s = time.monotonic()  # a real agent takes its baseline now
-        # The simulation decodes less than the real client does, so it needs that client's channel.
-        self._channel = cast("Any", client)._channel  # noqa: SLF001
-        self._dispatcher = AnyStub(self._channel, "skep.v1.Dispatcher")
-        loops = [
-            self._watch_assignments(session_id),
-            self._report_statuses(session_id),
-            self._watch_overlays(client, session_id),
-            self._listen_for_orders(client, session_id),
+        return [
+            self._watch_assignments(link),
+            self._report_statuses(link),
+            self._watch_overlays(link),
+            _drain(
+                link.watch(
+                    calls.WATCH_ORDERS, LogsListenRequest(session_id=link.session_id, can_dial=True)
+                )
+            ),
+            _share_images(link),
+            VolumeReporter(lambda: _VOLUMES, Notifier(), link.clock).run(link),
         ]
-        return [_translate_errors(loop) for loop in loops] if self._shared.uses_grpcio else loops
 
-    async def _send_heartbeat(
-        self, _client: DispatcherClient, session_id: str, timeout_s: float
-    ) -> float:
+    async def _send_heartbeat(self, link: Link) -> float:
         usage = self._usage if self._shared.sends_samples else None
         if usage is not None and time.monotonic() - self._sampled_s < self._usage_period_s:
             usage = wire.UsageReport()
         else:
             self._sampled_s = time.monotonic()
-        request = wire.HeartbeatRequest(session_id=session_id, usage=usage)
+        request = wire.HeartbeatRequest(session_id=link.session_id, usage=usage)
         if self.gateway is not None:
             request.traffic.extend(self.gateway.take_report())
-        with translate_rpc_errors():
-            response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
+        response = await link.call(calls.HEARTBEAT, request)
         self._usage_period_s = response.usage_period_ms / 1000
         if self.gateway is not None:
             self.gateway.task_period_s = response.task_traffic_period_ms / 1000
         return response.period_ms / 1000
 
-    async def _watch_assignments(self, session_id: str) -> None:
+    async def _watch_assignments(self, link: Link) -> None:
         counts = self._shared.counts
-        call = self._dispatcher.Assignments(
-            wire.AssignmentsRequest(session_id=session_id, version=VERSION)
-        )
+        request = wire.AssignmentsRequest(session_id=link.session_id, version=VERSION)
         try:
-            async for message in call:
+            async for message in link.watch(calls.WATCH_ASSIGNMENTS, request):
                 self._apply_assignments(message)
                 counts.sessions += not self._has_session
                 self._has_session = True
@@ -201,8 +215,6 @@ class SimulatedAgent:
             counts.sessions -= self._has_session
             counts.sessions_lost += self._has_session
             self._has_session = False
-            call.cancel()
-        raise SessionClosed
 
     def _apply_assignments(self, message: wire.AssignmentsMessage) -> None:
         running, complete = TaskState.RUNNING, TaskState.COMPLETE
@@ -214,22 +226,22 @@ class SimulatedAgent:
         if self._unreported:
             self._has_unreported.set()
 
-    async def _report_statuses(self, session_id: str) -> None:
+    async def _report_statuses(self, link: Link) -> None:
         while True:
             if not self._unreported:
                 self._has_unreported.clear()
                 await self._has_unreported.wait()
             await asyncio.sleep(_CONTAINER_START_S)
             reports = dict(self._unreported)
-            request = wire.UpdateTaskStatusRequest(session_id=session_id)
+            request = wire.UpdateTaskStatusRequest(session_id=link.session_id)
             for task_id, should_run in reports.items():
                 status = request.updates.add(task_id=task_id).status
                 status.version = 1
                 status.msgpack = _encode_running(task_id) if should_run else _STOPPED
             try:
-                await self._dispatcher.UpdateTaskStatus(request)
+                await link.call(calls.REPORT_TASKS, request)
             except Overloaded as error:
-                await asyncio.sleep(error.retry_after_s + random.random())
+                await link.wait_out(error)
             else:
                 self._record_reports(reports)
 
@@ -254,27 +266,31 @@ class SimulatedAgent:
         self._usage.tasks.append(_SAMPLE)
         self._usage.tasks[-1].task_id = task_id
 
-    async def _watch_overlays(self, client: DispatcherClient, session_id: str) -> None:
+    async def _watch_overlays(self, link: Link) -> None:
+        session_id, is_first = link.session_id, True
         request = OverlayRequest(session_id=session_id, takes_targets=True)
-        call = AnyStub(self._channel, "skep.v1.Overlay").Watch(request)
-        is_first = True
-        try:
-            async for message in call:
-                if message.has_more:
-                    continue
-                await client.confirm_overlays(session_id, message.sequence)
-                if is_first:
-                    await client.keep_attachments(session_id, ())
-                    await client.report_gateway(session_id, GatewayReport())
-                is_first = False
-        finally:
-            call.cancel()
-        raise SessionClosed
+        async for message in link.watch(calls.WATCH_OVERLAYS, request):
+            if message.has_more:
+                continue
+            confirmation = ConfirmRequest(session_id=session_id, sequence=message.sequence)
+            await link.call(calls.CONFIRM_OVERLAYS, confirmation)
+            if is_first:
+                await link.call(calls.KEEP_ATTACHMENTS, KeepRequest(session_id=session_id))
+                await link.call(calls.REPORT_GATEWAY, report_to_wire(session_id, GatewayReport()))
+            is_first = False
 
-    async def _listen_for_orders(self, client: DispatcherClient, session_id: str) -> None:
-        async for _ in client.listen_for_requests(session_id):
-            pass
-        raise SessionClosed
+
+async def _share_images(link: Link) -> None:
+    report = ImageReport(SessionID=link.session_id, IsComplete=True, Added=_IMAGES, Removed=[])
+    await link.call(calls.REPORT_IMAGES, report)
+    await _drain(
+        link.watch(calls.WATCH_KEPT_IMAGES, ImagesWatchRequest(session_id=link.session_id))
+    )
+
+
+async def _drain(stream: AsyncIterator[object]) -> None:
+    async for _ in stream:
+        pass
 
 
 def _build_tls_context(credentials: Credentials) -> ssl.SSLContext:
@@ -287,11 +303,6 @@ def _build_tls_context(credentials: Credentials) -> ssl.SSLContext:
     context.set_alpn_protocols(["h2"])
     load_credentials(context, credentials)
     return context
-
-
-async def _translate_errors(loop: Coroutine[Any, Any, None]) -> None:
-    with translate_rpc_errors():
-        await loop
 
 
 async def _wait_forever(_credentials: Credentials) -> None:

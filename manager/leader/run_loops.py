@@ -32,7 +32,8 @@ async def run_leader_loops(
 ) -> None:
     """Run the leader's loops whenever this manager is the leader, until cancelled.
 
-    A failed loop restarts after a back-off; each loop reads the whole state when it starts.
+    A failed loop restarts after a back-off; each loop reads the whole state when it starts, so
+    their starts are staggered.
     """
     while True:
         term_number = await terms.wait_elected()
@@ -40,7 +41,8 @@ async def run_leader_loops(
         term = start_term()
         try:
             await wait_first(
-                terms.wait_deposed(term_number), supervisor.run(term.loops, Unavailable)
+                terms.wait_deposed(term_number),
+                supervisor.run(term.loops, Unavailable, is_staggered=True),
             )
         finally:
             term.close()

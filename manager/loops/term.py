@@ -3,37 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from manager.raft.proposals import NotLeader
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
+from skep.process.components import Components
 from skep.process.supervisor import Loop
 
 T = TypeVar("T")
 
 
-class Term:
-    """Holds at most one component of each class. All are discarded when the term ends."""
+class Term(Components):
+    """Handlers and routes get its components too. All are discarded when the term ends."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
+        super().__init__()
         self.store = store
         self.clock = clock
         self.loops: dict[str, Loop] = {}
-        self._components: dict[type[Any], Any] = {}
         self._on_close: list[Callable[[], None]] = []
         self._is_closed = False
-
-    def add(self, component: T) -> T:
-        """Offer a component to handlers, routes and later features; return it."""
-        assert type(component) not in self._components, component
-        self._components[type(component)] = component
-        return component
-
-    def get(self, kind: type[T]) -> T:
-        """Return a component. While the term starts, only those of earlier features exist."""
-        component: T = self._components[kind]
-        return component
 
     def add_loop(self, name: str, loop: Loop) -> None:
         """Run a supervised loop during the term. `skep status` shows the name if the loop fails."""

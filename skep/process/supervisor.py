@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final, Never
 
@@ -71,10 +72,22 @@ class LoopSupervisor:
         since_s = self._clock.now_s() - _LISTED_FOR_S
         return sorted(failure for failure, at_s in self._failures.values() if at_s > since_s)
 
-    async def run(self, loops: Loops, expected: type[Exception] = _NoError) -> Never:
+    @contextmanager
+    def isolate(self, name: str) -> Iterator[None]:
+        """Catch an error of optional work inside a vital loop, and list it as a failure."""
+        try:
+            yield
+        except Exception as error:
+            log.exception("loop.failed", loop=name)
+            self._record(name, error)
+
+    async def run(
+        self, loops: Loops, expected: type[Exception] = _NoError, *, is_staggered: bool = False
+    ) -> Never:
         """Run the loops until cancelled, and restart each that raises or returns.
 
         An `expected` error, such as a lost connection, is a failure only if it lasts.
+        With `is_staggered`, each loop starts in its own iteration of the event loop.
         """
         # Each attempt has a new task. A `TaskGroup` that fails can swallow its task's cancellation,
         # or leave it pending, so a restart within the same task might never stop.
@@ -89,7 +102,8 @@ class LoopSupervisor:
         try:
             for name in loops:
                 start(_Attempt(name, self._clock.now_s()))
-                await asyncio.sleep(0)  # stagger the starts: many loops begin with a long read
+                if is_staggered:
+                    await asyncio.sleep(0)
             while True:
                 await asyncio.wait(attempts, return_when=asyncio.FIRST_COMPLETED)
                 for task in [task for task in attempts if task.done()]:
@@ -98,6 +112,10 @@ class LoopSupervisor:
                     start(self._plan_restart(attempts.pop(task), error, expected))
         finally:
             await cancel(*attempts)
+
+    def _record(self, name: str, error: Exception) -> None:
+        failure = LoopFailure(name, type(unwrap_group(error)).__name__)
+        self._failures[name] = failure, self._clock.now_s()
 
     async def _run_attempt(self, attempt: _Attempt, loop: Loop) -> Exception | None:
         if attempt.restarts:
@@ -116,13 +134,12 @@ class LoopSupervisor:
         restarts = ended.restarts + 1 if is_repeated else 1
         failing_since_s = ended.failing_since_s if is_repeated else now_s
         if error is not None:
-            cause = unwrap_group(error)
             is_expected = first_error(ExceptionGroup("", [error]), expected) is not None
             if is_expected:
-                log.info("loop.interrupted", loop=ended.name, reason=str(cause))
+                log.info("loop.interrupted", loop=ended.name, reason=str(unwrap_group(error)))
             else:
                 log.error("loop.failed", loop=ended.name, exc_info=error)
             if not is_expected or now_s - failing_since_s >= _MAX_INTERRUPTION_S:
-                self._failures[ended.name] = LoopFailure(ended.name, type(cause).__name__), now_s
+                self._record(ended.name, error)
         delay_s = self._backoff.delay_s(restarts, self._random())
         return _Attempt(ended.name, now_s + delay_s, delay_s, restarts, failing_since_s)

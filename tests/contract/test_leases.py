@@ -14,8 +14,8 @@ from joserfc.jwk import ECKey
 from msgspec.structs import replace
 
 from agent.core.assignments import AssignmentsMessage
-from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_storage import TaskRecord
+from agent.secrets.env import IdentityToken
 from agent.secrets.leases.core.lease import Lease, Phase
 from agent.secrets.leases.task_leases import decode_leases
 from skep.api.errors import NoSuchImage

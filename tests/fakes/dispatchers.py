@@ -7,16 +7,10 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequen
 from dataclasses import dataclass, field
 
 from agent.core.assignments import AssignmentsMessage
-from agent.ports.dispatcher import (
-    DispatcherClient,
-    HeartbeatReply,
-    IdentityToken,
-    LeaderRedirect,
-    LogSubscriptionMessage,
-    PublishLogsMessage,
-    SessionMessage,
-    SessionRequest,
-)
+from agent.link.link import Link
+from agent.link.messages import LeaderRedirect, SessionMessage, SessionRequest
+from agent.secrets.env import IdentityToken
+from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.connections import ConnectionCounts
@@ -28,6 +22,8 @@ from skep.api.types.tasks import TaskStatus
 from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
 from skep.pki.channels import Credentials
+from tests.fakes.link import FakeConnection, fake_link
+from tests.fakes.manager_wire import ManagerWire
 
 
 def session_message(
@@ -57,7 +53,7 @@ def _set_event() -> asyncio.Event:
 
 @dataclass
 class FakeManager:
-    """Implements `DispatcherClient`. Its session yields `messages`; None ends the session."""
+    """A manager behind `link`. Its session yields `messages`; None ends the session."""
 
     messages: asyncio.Queue[SessionMessage | LeaderRedirect | SkepError | None] = field(
         default_factory=asyncio.Queue
@@ -96,6 +92,10 @@ class FakeManager:
     token_source: Callable[[str, str, int], IdentityToken] | None = None
     may_report: asyncio.Event = field(default_factory=_set_event)
 
+    def link(self, clock=None, session_id: str = "s") -> Link:
+        """Return the link of a session with this manager."""
+        return fake_link(ManagerWire(self).handlers, clock, session_id)
+
     async def session(
         self, registration: SessionRequest
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
@@ -109,13 +109,11 @@ class FakeManager:
     async def heartbeat(
         self,
         session_id: str,
-        timeout_s: float,
         connections: ConnectionCounts | None = None,
         usage: UsageReport | None = None,
         traffic: Sequence[TrafficReport] = (),
-    ) -> HeartbeatReply:
+    ) -> None:
         """Record the heartbeat."""
-        del timeout_s
         if self.heartbeat_error is not None:
             raise self.heartbeat_error
         if not self.answers_heartbeats:
@@ -124,74 +122,60 @@ class FakeManager:
         self.counts.append(connections)
         self.usage.append(usage)
         self.traffic += traffic
-        return HeartbeatReply(5.0, self.counted_services)
 
-    async def ping(self, timeout_s: float) -> None:
+    async def ping(self) -> None:
         """Count the ping."""
-        del timeout_s
         self.ping_count += 1
         if self.ping_error is not None:
             raise self.ping_error
 
-    async def pause(self, session_id: str, timeout_s: float) -> None:
+    async def pause(self, session_id: str) -> None:
         """Record the pause."""
-        del timeout_s
         if self.heartbeat_error is not None:
             raise self.heartbeat_error
         self.pauses.append(session_id)
 
-    async def leave(self, timeout_s: float) -> None:
+    async def leave(self) -> None:
         """Count the leave."""
-        del timeout_s
         if self.heartbeat_error is not None:
             raise self.heartbeat_error
         self.leave_count += 1
 
-    async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
+    async def assignments(self) -> AsyncIterator[AssignmentsMessage]:
         """Yield the queued assignments."""
-        del session_id
         while True:
             yield await self.assignment_messages.get()
 
-    async def overlays(self, session_id: str) -> AsyncIterator[OverlayUpdate]:
+    async def overlays(self) -> AsyncIterator[OverlayUpdate]:
         """Yield the queued overlay updates."""
-        del session_id
         self.overlay_streams += 1
         while True:
             yield await self.overlay_updates.get()
 
-    async def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
+    async def watch_access(self) -> AsyncIterator[AccessUpdate]:
         """Yield the queued updates of the access policy."""
-        del session_id
         while True:
             yield await self.access_updates.get()
 
-    async def confirm_overlays(
-        self, session_id: str, sequence: int, draining: Collection[str] = ()
-    ) -> None:
+    async def confirm_overlays(self, sequence: int, draining: Collection[str] = ()) -> None:
         """Record the confirmation."""
-        del session_id
         self.confirmed.append(sequence)
         self.draining.append(set(draining))
 
-    async def report_health(self, session_id: str, report: HealthReport) -> dict[str, str]:
+    async def report_health(self, report: HealthReport) -> dict[str, str]:
         if self.health_errors:
             raise self.health_errors.pop(0)
         self.health_reports.append(report)
         return {path.node_id: f"host-{path.node_id}" for path in report.broken_paths}
 
-    async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
+    async def report_gateway(self, report: GatewayReport) -> None:
         """Record the report, or raise the next prepared error."""
-        del session_id
         if self.report_errors:
             raise self.report_errors.pop(0)
         self.gateway_reports.append(report)
 
-    async def wait_overlays_settled(
-        self, session_id: str, timeout_s: float, task_id: str = ""
-    ) -> PropagationStatus:
+    async def wait_overlays_settled(self, task_id: str = "") -> PropagationStatus:
         """Return the next prepared response; by default, the task may stop."""
-        del session_id, timeout_s
         self.settled_tasks.append(task_id)
         response = (
             self.settle_responses.pop(0)
@@ -202,65 +186,42 @@ class FakeManager:
             raise response
         return response
 
-    async def attach(
-        self,
-        session_id: str,
-        container_id: str,
-        network: str,
-        names: Sequence[str],
-        addresses: Sequence[str],
-    ) -> AttachmentAddresses:
+    async def attach(self) -> AttachmentAddresses:
         """Return a prepared attachment."""
-        del session_id, container_id, network, names, addresses
         return self.attachments.pop()
 
-    async def keep_attachments(
-        self, session_id: str, attachments: Collection[tuple[str, str]]
-    ) -> None:
+    async def keep_attachments(self, attachments: Collection[tuple[str, str]]) -> None:
         """Record the attachments to keep."""
-        del session_id
         self.kept_attachments.append(set(attachments))
 
-    async def renew_keys(self, session_id: str) -> None:
+    async def renew_keys(self) -> None:
         """Count the call."""
-        del session_id
         self.renewals += 1
 
-    async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
+    async def update_task_status(self, updates: Mapping[str, TaskStatus]) -> None:
         """Record the statuses once `may_report` is set."""
-        del session_id
         await self.may_report.wait()
         if self.report_error is not None:
             raise self.report_error
         self.reports.append(dict(updates))
 
-    async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
-        """Return a token from `token_source`."""
-        assert self.token_source is not None
-        return self.token_source(task_id, audience, lifetime_s)
-
-    async def listen_for_requests(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
+    async def listen_for_requests(self) -> AsyncIterator[LogSubscriptionMessage]:
         """Yield the queued subscriptions."""
-        del session_id
         while True:
             yield await self.subscriptions.get()
 
     async def publish_logs(
-        self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
+        self, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
         """Record the messages of a subscription, and then None."""
-        del session_id
         published = self.published.setdefault(subscription_id, [])
         async for message in messages:
             published.append(message)
         published.append(None)
 
-    async def close(self) -> None:
-        """Do nothing: there is no connection."""
 
-
-class FakeDispatchers:
-    """Implements `DispatcherClientFactory`; addresses without a manager refuse the connection."""
+class FakeConnector:
+    """Implements `Connector`; addresses without a manager refuse the connection."""
 
     def __init__(self, managers: dict[str, FakeManager]) -> None:
         self.managers = managers
@@ -280,10 +241,11 @@ class FakeDispatchers:
     async def prepare_remote(self) -> None:
         """Do nothing: these managers need no library."""
 
-    def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
+    def connect(self, address: str, credentials: Credentials) -> FakeConnection:
         """Return the manager at this address."""
         self.tried.append(address)
-        return self.managers.get(address) or _UnreachableManager()
+        manager = self.managers.get(address) or _UnreachableManager()
+        return FakeConnection(ManagerWire(manager).handlers)
 
 
 class _UnreachableManager(FakeManager):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from agent.ports.dispatcher import RelayRoute
+from agent.link.connection import RelayRoute
 from skep.api.errors import SkepError
 from skep.pki.channels import Credentials
 

@@ -9,7 +9,10 @@ from dataclasses import dataclass, field
 from agent.ports.executor import END_OF_BACKLOG, ContainerLogChunk
 from skep.api.errors import NoSuchContainer
 from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions
+from skep.api.types.logs import LogOptions, LogPosition
+
+# A chunk names its task on the wire only together with a position.
+START = LogPosition(0, 1)
 
 
 @dataclass
@@ -40,7 +43,7 @@ class FakeTaskLogs:
         if container_id not in self.chunks:
             raise NoSuchContainer(container_id)
         for chunk in self.chunks[container_id]:
-            yield ContainerLogChunk(chunk) if isinstance(chunk, bytes) else chunk
+            yield ContainerLogChunk(chunk, START) if isinstance(chunk, bytes) else chunk
         if options.follow:
             yield END_OF_BACKLOG
             await asyncio.get_running_loop().create_future()

@@ -17,6 +17,7 @@ from manager.wireguard import operations
 from manager.wireguard.core.findings import check_wireguard
 from manager.wireguard.core.status import build_status
 from manager.wireguard.loop import WireGuardLoop
+from protos import calls
 from skep.api.errors import SkepError
 from skep.api.types.nodes import EngineDescription, NodeDescription
 from skep.api.types.wireguard import WireGuardPhase
@@ -25,6 +26,7 @@ from skep.api.types.wireguard_sync import WireGuardUpdate
 from skep.api.wire_version import VERSION, build_version_plugins
 from skep.process.tasks import cancel, wait_first
 from tests.fakes.clock import FakeClock
+from tests.fakes.link import fake_link
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
 from tests.fakes.wireguard_device import FakeWireGuardDevice
 
@@ -101,9 +103,13 @@ class Agent:
                 self.sync.set_enabled(is_enabled=info.cluster.has_wireguard)
                 await self.world.clock.sleep(0.1)
 
+        handlers = {
+            calls.WATCH_WIREGUARD: self.watch_wireguard,
+            calls.REPORT_WIREGUARD: self.report_wireguard,
+        }
+        link = fake_link(handlers, self.world.clock, self.session_id, is_relayed=self.is_relayed)
         with suppress(SkepError):
-            run = self.sync.run(self, self.session_id, is_relayed=self.is_relayed)
-            await wait_first(follow_messages(), run)
+            await wait_first(follow_messages(), self.sync.run(link))
 
 
 class WireGuardCluster:

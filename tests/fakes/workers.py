@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from agent.core.task_to_container import TemplateNodeInfo
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from skep.process.clock import Clock
@@ -32,14 +30,3 @@ def idle_worker(clock: Clock) -> TaskWorker:
             networks=idle_overlays(clock),
         )
     )
-
-
-async def follow_no_events() -> None:
-    """Block like an event stream without events."""
-    await asyncio.get_running_loop().create_future()
-
-
-async def serve_idle_tunnel(address: str, credentials: object) -> None:
-    """Block like a tunnel without streams."""
-    del address, credentials
-    await asyncio.get_running_loop().create_future()

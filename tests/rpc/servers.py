@@ -8,11 +8,14 @@ from contextlib import asynccontextmanager
 import grpc
 import grpc.aio
 
+from agent.link.grpc_connection import GrpcConnector
+from agent.link.link import Link
 from manager.server.rpc_auth import AuthInterceptor, NodeLookup
 from manager.server.tls_identity import ServerTLS
 from skep.pki.certificates import CertificateRole, Identity, load_chain
 from skep.pki.channels import Credentials
 from skep.pki.trust import TrustStore
+from skep.process.clock import SystemClock
 from skep.transport.server import RpcServer
 from tests.support.authority import Authority
 
@@ -65,3 +68,9 @@ async def serve_grpcio(
         yield bound_port
     finally:
         await server.stop(None)
+
+
+def open_link(address: str, credentials: Credentials, connector=None) -> Link:
+    """Return an agent's link to a manager, without a session."""
+    connection = (connector or GrpcConnector()).connect(address, credentials)
+    return Link(connection, SystemClock(), lambda: 0.0)

@@ -6,18 +6,20 @@ import asyncio
 
 import pytest_asyncio
 
-from agent.adapters.dispatcher_client import GrpcDispatchers
+from protos import calls
+from protos.skep.v1.overlay_pb2 import AttachRequest, KeepRequest, SettledRequest
 from skep.api.errors import Unavailable
 from tests.rpc.servers import (
     build_open_server,
     new_manager_credentials,
+    open_link,
     serve_on_loopback,
 )
 
 CALLS = {
-    "drain": lambda dispatcher: dispatcher.wait_overlays_settled("session", 30, "task"),
-    "attach": lambda dispatcher: dispatcher.attach("session", "container", "net", (), ()),
-    "release": lambda dispatcher: dispatcher.keep_attachments("session", ()),
+    "drain": lambda link: link.call(calls.WAIT_SETTLED, SettledRequest(limit_ms=30_000), 31),
+    "attach": lambda link: link.call(calls.ATTACH, AttachRequest(container_id="container")),
+    "release": lambda link: link.call(calls.KEEP_ATTACHMENTS, KeepRequest()),
 }
 
 
@@ -37,22 +39,22 @@ class SilentManager:
 
 @pytest_asyncio.fixture(params=CALLS)
 async def pending(request):
-    """Yield a dispatcher, and a task whose call the manager has received."""
+    """Yield a link, and a task whose call the manager has received."""
     credentials, manager = new_manager_credentials(), SilentManager()
     server = build_open_server(credentials)
     server.add_service("skep.v1.Overlay", manager)
     async with serve_on_loopback(server) as address:
-        dispatcher = GrpcDispatchers().connect(address, credentials)
-        call = asyncio.create_task(CALLS[request.param](dispatcher))
+        link = open_link(address, credentials)
+        call = asyncio.create_task(CALLS[request.param](link))
         await manager.is_called.wait()
-        yield dispatcher, call
-        await dispatcher.close()
+        yield link, call
+        await link.connection.close()
 
 
 async def test_closing_the_channel_fails_a_pending_call_as_unavailable(pending):
-    dispatcher, call = pending
+    link, call = pending
 
-    await dispatcher.close()
+    await link.connection.close()
 
     await asyncio.wait([call])
     assert not call.cancelled()
@@ -60,10 +62,10 @@ async def test_closing_the_channel_fails_a_pending_call_as_unavailable(pending):
 
 
 async def test_cancelled_caller_stays_cancelled_while_the_channel_closes(pending):
-    dispatcher, call = pending
+    link, call = pending
 
     call.cancel()
-    await dispatcher.close()
+    await link.connection.close()
 
     await asyncio.wait([call])
     assert call.cancelled()

@@ -13,8 +13,8 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 import pytest
 import uvloop
 
-from agent.adapters import dispatcher_client
-from agent.ports.dispatcher import SessionRequest
+from agent.link import grpc_connection
+from agent.link.messages import SessionRequest, watch_session
 from skep.api.errors import Unavailable
 from skep.api.types.nodes import NodeDescription
 from skep.pki.channels import Credentials
@@ -22,7 +22,7 @@ from skep.pki.handshake_errors import CertificateRejected, diagnose_handshake
 from skep.pki.manager_channel import open_manager_channel
 from skep.pki.ssl_context import load_credentials
 from tests.rpc.auth_server import MANAGER, WORKER
-from tests.rpc.servers import serve_grpcio
+from tests.rpc.servers import open_link, serve_grpcio
 from tests.support.authority import Authority
 
 ROOT = Authority()
@@ -75,15 +75,15 @@ async def test_rejection_by_a_manager_of_an_earlier_release_is_recognized() -> N
 
 
 async def test_handshake_that_timed_out_is_not_diagnosed(monkeypatch) -> None:
-    monkeypatch.setattr(dispatcher_client, "_MAX_REJECTION_S", 0.04)
+    monkeypatch.setattr(grpc_connection, "_MAX_REJECTION_S", 0.04)
     monkeypatch.setattr("skep.transport.channel._CONNECT_TIMEOUT_S", 0.05)
     credentials = ROOT.issue(WORKER).credentials(ROOT.certificate)
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        dispatchers = dispatcher_client.GrpcDispatchers(open_manager_channel)
-        client = dispatchers.connect(f"127.0.0.1:{silent.getsockname()[1]}", credentials)
+        connector = grpc_connection.GrpcConnector(open_manager_channel)
+        client = open_link(f"127.0.0.1:{silent.getsockname()[1]}", credentials, connector)
 
         with pytest.raises(Unavailable, match="no answer"):
-            await anext(client.session(SessionRequest(description=NodeDescription())))
+            await anext(watch_session(client, SessionRequest(description=NodeDescription())))
 
         silent.settimeout(0)
         silent.accept()[0].close()

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from agent.adapters.relay_client import GrpcRelays
+from agent.link.relay_client import GrpcRelays
 from manager.dispatcher.core.session_info import WeightedPeer
 from manager.relay.rpc import NotRelayed, RelayService
 from manager.server.rpc_auth import ROLES_BY_METHOD
@@ -149,7 +149,7 @@ async def test_manager_without_the_service_refuses(harness: Harness) -> None:
 
 async def test_connection_ends_when_the_relay_falls_silent(harness: Harness, monkeypatch) -> None:
     monkeypatch.setattr("manager.relay.rpc._KEEPALIVE_S", 3600)
-    monkeypatch.setattr("agent.adapters.relay_client._CHECK_INTERVAL_S", 0.01)
+    monkeypatch.setattr("agent.link.relay_client._CHECK_INTERVAL_S", 0.01)
     monkeypatch.setattr("skep.transport.listener.HANDSHAKE_TIMEOUT_S", 3600)
     async with harness.open() as route:
         path = "\0" + route.dial_address.removeprefix(RELAYED_SCHEME)

@@ -14,13 +14,10 @@ from typing import TypeVar
 import pytest
 import pytest_asyncio
 
-from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.ports.dispatcher import (
-    DispatcherClient,
-    PublishLogsMessage,
-    SessionMessage,
-    SessionRequest,
-)
+from agent.link.link import Link
+from agent.link.messages import SessionMessage, SessionRequest, watch_session
+from agent.tasks.assignments_wire import assignments_from_wire, statuses_to_wire
+from agent.tasks.log_messages import PublishLogsMessage, chunks_to_wire
 from manager.allocator.network_keys import NetworkKeyLoop
 from manager.dispatcher.agent_sessions import NoSession
 from manager.dispatcher.overlays import OverlayLoop
@@ -33,6 +30,8 @@ from manager.secrets.operations import create_object
 from manager.server.rpc_handlers import add_handlers
 from manager.state.objects.task import Task
 from manager.tunnel.broker import NodeBroker, SubscriptionMessage
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import AssignmentsRequest, HeartbeatRequest
 from skep.api.errors import Forbidden, Internal, InvalidArgument
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.container_spec import ContainerSpec
@@ -41,12 +40,13 @@ from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
+from skep.api.wire_version import VERSION
 from skep.pki.certificates import CertificateRole, Identity
 from skep.transport.server import RpcServer
 from tests.fakes.features_env import begin_term, create_features_env
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.rpc.servers import build_server, serve_on_loopback
+from tests.rpc.servers import build_server, open_link, serve_on_loopback
 from tests.support.authority import Authority
 
 SECRET_DATA = b"correct horse battery staple"
@@ -63,17 +63,25 @@ class Harness:
     broker: LogBroker
     nodes: NodeBroker
     task: Task
-    thief: DispatcherClient
+    thief: Link
 
     @property
     def victims_session(self) -> str:
         """The session of w1."""
         return self.cluster.agents["w1"].session_id
 
+    async def report(self, session_id: str, statuses: dict[str, TaskStatus]) -> None:
+        await self.thief.call(calls.REPORT_TASKS, statuses_to_wire(session_id, statuses))
+
+    async def assignments(self, session_id: str):
+        request = AssignmentsRequest(session_id=session_id, version=VERSION)
+        async for message in self.thief.watch(calls.WATCH_ASSIGNMENTS, request):
+            yield assignments_from_wire(message)
+
     async def register(self) -> str:
         """Open a session of w2 and return its ID."""
         request = SessionRequest(description=NodeDescription(Hostname="host-w1"))
-        first = await anext(self.thief.session(request))
+        first = await anext(watch_session(self.thief, request))
         assert isinstance(first, SessionMessage)
         assert NodeRole.WORKER is first.role
         return first.session_id
@@ -97,8 +105,8 @@ async def harness() -> AsyncIterator[Harness]:
         _add_handlers(server, cluster, broker, nodes)
         address = await stack.enter_async_context(serve_on_loopback(server))
         stolen = authority.issue(Identity("w2", CertificateRole.WORKER, CLUSTER)).credentials(root)
-        thief = GrpcDispatchers().connect(address, stolen)
-        stack.push_async_callback(thief.close)
+        thief = open_link(address, stolen)
+        stack.push_async_callback(thief.connection.close)
         yield Harness(cluster, members, broker, nodes, cluster.running(service_id)[0], thief)
 
 
@@ -130,29 +138,27 @@ def _add_handlers(
 async def test_session_id_of_another_node_is_rejected(harness: Harness) -> None:
     session = harness.victims_session
     thief = harness.thief
-    calls: list[Awaitable[object]] = [
-        thief.heartbeat(session, 5),
-        _first(thief.assignments(session)),
-        _first(thief.overlays(session)),
-        _first(thief.listen_for_requests(session)),
-        thief.update_task_status(session, {harness.task.id: TaskStatus(State=TaskState.FAILED)}),
-        thief.confirm_overlays(session, 1 << 40),
-        thief.wait_overlays_settled(session, 1.0),
-        thief.attach(session, "container", "net", (), ()),
-        thief.keep_attachments(session, ()),
-        thief.renew_keys(session),
+    rows = [
+        *(calls.HEARTBEAT, calls.CONFIRM_OVERLAYS, calls.WAIT_SETTLED, calls.ATTACH),
+        *(calls.KEEP_ATTACHMENTS, calls.RENEW_KEYS),
+    ]
+    streams = [calls.WATCH_ASSIGNMENTS, calls.WATCH_OVERLAYS, calls.WATCH_ORDERS]
+    attempts: list[Awaitable[object]] = [
+        *(thief.call(row, row.request(session_id=session)) for row in rows),
+        *(_first(thief.watch(row, row.request(session_id=session))) for row in streams),
+        harness.report(session, {harness.task.id: TaskStatus(State=TaskState.FAILED)}),
     ]
 
-    for call in calls:
+    for attempt in attempts:
         with pytest.raises(NoSession):
-            await call
+            await attempt
 
 
 async def test_node_receives_only_its_own_assignments(harness: Harness) -> None:
     """Reporting the other node's hostname makes no difference."""
     session = await harness.register()
 
-    first = await _first(harness.thief.assignments(session))
+    first = await _first(harness.assignments(session))
 
     assert ([*first.items], first.is_complete) == ([], True)
 
@@ -162,9 +168,7 @@ async def test_tasks_of_other_nodes_cannot_be_reported_on(harness: Harness) -> N
 
     for state in (TaskState.RUNNING, TaskState.FAILED, TaskState.SHUTDOWN):
         with pytest.raises(Forbidden, match="is not assigned to node w2"):
-            await harness.thief.update_task_status(
-                session, {harness.task.id: TaskStatus(State=state)}
-            )
+            await harness.report(session, {harness.task.id: TaskStatus(State=state)})
 
     (task,) = harness.cluster.tasks(harness.task.service_id)
     assert harness.task == task
@@ -175,7 +179,7 @@ async def test_manager_only_task_states_are_refused(harness: Harness, state: Tas
     session = await harness.register()
 
     with pytest.raises(InvalidArgument, match="does not report the state"):
-        await harness.thief.update_task_status(session, {harness.task.id: TaskStatus(State=state)})
+        await harness.report(session, {harness.task.id: TaskStatus(State=state)})
 
 
 async def test_oversized_task_status_is_refused(harness: Harness) -> None:
@@ -184,7 +188,7 @@ async def test_oversized_task_status_is_refused(harness: Harness) -> None:
     status = TaskStatus(State=TaskState.FAILED, Err="x" * (1 << 19))
 
     with pytest.raises(InvalidArgument, match="262144 at most"):
-        await harness.thief.update_task_status(session, {"t": status})
+        await harness.report(session, {"t": status})
 
 
 async def test_logs_of_another_nodes_subscription_cannot_be_forged(harness: Harness) -> None:
@@ -199,7 +203,9 @@ async def test_logs_of_another_nodes_subscription_cannot_be_forged(harness: Harn
 
     # If the refusal races with a write, gRPC reports the failed write instead.
     with pytest.raises((SubscriptionClosed, Internal)):
-        await harness.thief.publish_logs("any", subscription.reading_id, forged())
+        await harness.thief.upload(
+            calls.PUBLISH_LOGS, chunks_to_wire("any", subscription.reading_id, forged())
+        )
 
     assert not reader.done()
     reader.cancel()
@@ -211,11 +217,11 @@ async def test_stale_call_does_not_close_the_current_assignment_stream(harness: 
     """A call from the previous session arrives after the next session has started."""
     old_session = await harness.register()
     session = await harness.register()
-    stream = harness.thief.assignments(session)
+    stream = harness.assignments(session)
     await anext(stream)
 
     with pytest.raises(NoSession):
-        await _first(harness.thief.assignments(old_session))
+        await _first(harness.assignments(old_session))
 
     await harness.cluster.create(
         ServiceSpec(
@@ -238,7 +244,7 @@ async def test_removed_node_is_refused(harness: Harness) -> None:
     harness.members.removed.add("w2")
 
     with pytest.raises(Forbidden, match="was removed"):
-        await harness.thief.heartbeat(session, 5)
+        await harness.thief.call(calls.HEARTBEAT, HeartbeatRequest(session_id=session))
 
 
 async def _first_subscription(harness: Harness) -> SubscriptionMessage:

@@ -15,7 +15,6 @@ import pytest_asyncio
 from fastapi import Request
 from msgspec.structs import replace
 
-from agent.ports.dispatcher import TunnelRequest
 from agent.tunnel.dialer import TunnelDialer, serve_tunnel
 from agent.tunnel.server import TunnelServer
 from manager.dispatcher.agent_sessions import AgentSessions
@@ -25,6 +24,8 @@ from manager.tunnel.broker import NodeBroker
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import TunnelService, order_dial
 from manager.tunnel.tunnels import Tunnels
+from protos import calls
+from protos.skep.v1.logs_pb2 import DialTarget, LogsOrder
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.access.control import ALLOW_ALL
 from skep.api.errors import Conflict, Forbidden
@@ -42,6 +43,7 @@ from skep.pki.manager_channel import open_manager_channel
 from skep.process.tasks import cancel
 from tests.api.served import Client, serve, shut_write
 from tests.fakes.clock import FakeClock
+from tests.fakes.link import fake_link
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.rpc.auth_server import auth_server
@@ -142,11 +144,13 @@ class Harness:
         credentials = self.credentials(certificate_of)
         dialer = TunnelDialer(partial(serve_tunnel, TunnelServer(app), credentials=credentials))
         session_id = await self.sessions.register("w1", ARRIVAL)
-        orders = (
-            TunnelRequest(order.manager_id, order.address)
-            async for order in self.broker.listen("w1", session_id, can_dial=can_dial)
-        )
-        loops = (anext(dialer.handle_tunnel_requests(orders)), dialer.run())
+
+        async def watch_orders(_request):
+            async for order in self.broker.listen("w1", session_id, can_dial=can_dial):
+                yield LogsOrder(dial=DialTarget(manager_id=order.manager_id, address=order.address))
+
+        link = fake_link({calls.WATCH_ORDERS: watch_orders})
+        loops = (anext(dialer.follow_orders(link)), dialer.run())
         self.stack.push_async_callback(cancel, *map(asyncio.ensure_future, loops))
         await until(lambda: self.broker.is_listening("w1"))
         return dialer

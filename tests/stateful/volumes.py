@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections import defaultdict
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -18,6 +19,7 @@ from manager.volumes import operations
 from manager.volumes.core.calls import CsiResult
 from manager.volumes.loop import VolumeLoop
 from manager.volumes.rpc import store_publication_report, watch_volumes
+from protos import calls
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_volumes import (
@@ -33,6 +35,7 @@ from skep.api.types.objects import Annotations, Driver
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.tasks import TaskSpec, TaskState
 from skep.process.tasks import wait_first
+from tests.fakes.link import fake_link, supervise
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import NODES, Cluster
 
@@ -175,7 +178,7 @@ class VolumeAgent(Agent):
             if task.done():
                 task.result()
 
-    async def watch_volumes(self):
+    async def watch_volumes(self, _request):
         async for volumes in watch_volumes(self._store, self.node_id):
             await asyncio.sleep(self._storage.random.random() / 10)
             yield volumes
@@ -192,7 +195,13 @@ class VolumeAgent(Agent):
 
     async def _run_session(self, leader):
         self._store = leader.store
-        await wait_first(super()._run_session(leader), self._volumes.use_session(self))
+        handlers = {
+            calls.WATCH_VOLUMES: self.watch_volumes,
+            calls.REPORT_VOLUME: self.report_volume,
+        }
+        link = fake_link(handlers, self._clock)
+        loops = {"volumes": partial(self._volumes.use_session, link)}
+        await wait_first(super()._run_session(leader), supervise(link, loops))
 
     def _list_users(self, publication_id):
         users = self._storage.users[self.plugin.records.get(publication_id)]

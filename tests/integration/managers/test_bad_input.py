@@ -10,8 +10,10 @@ from typing import Any
 
 import pytest
 
-from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.ports.dispatcher import DispatcherClient, SessionMessage, SessionRequest
+from agent.link.link import Link
+from agent.link.messages import SessionMessage, SessionRequest, watch_session
+from agent.tasks.assignments_wire import statuses_to_wire
+from protos import calls
 from skep.api.errors import Forbidden, InvalidArgument, NotFound, SkepError
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.tasks import TaskState, TaskStatus
@@ -19,6 +21,7 @@ from skep.pki.certificate_files import CertificateFiles
 from skep.pki.channels import Credentials
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess
+from tests.rpc.servers import open_link
 from tests.support.waiting import wait_until
 
 S = TaskState
@@ -106,13 +109,14 @@ class RogueAgent:
     """An agent with a valid certificate that reports any state a test asks for."""
 
     node_id: str
-    dispatcher: DispatcherClient
+    dispatcher: Link
     session_id: str
 
     async def report(self, task_id: str, state: TaskState, session_id: str = "") -> None:
         """Report a task's state."""
         status = TaskStatus(State=state, Message="seen", Timestamp="2100-01-01T00:00:00Z")
-        await self.dispatcher.update_task_status(session_id or self.session_id, {task_id: status})
+        request = statuses_to_wire(session_id or self.session_id, {task_id: status})
+        await self.dispatcher.call(calls.REPORT_TASKS, request)
 
 
 @asynccontextmanager
@@ -120,16 +124,17 @@ async def open_session(
     cluster: ManagerProcess, node_id: str, credentials: Credentials
 ) -> AsyncIterator[RogueAgent]:
     """Open a dispatcher session, and yield its agent."""
-    dispatcher = GrpcDispatchers().connect(cluster.address, credentials)
-    session = dispatcher.session(
-        SessionRequest(description=NodeDescription(Hostname=node_id), address="127.0.0.1")
+    dispatcher = open_link(cluster.address, credentials)
+    session = watch_session(
+        dispatcher,
+        SessionRequest(description=NodeDescription(Hostname=node_id), address="127.0.0.1"),
     )
     try:
         first = await anext(aiter(session))
         assert isinstance(first, SessionMessage)
         yield RogueAgent(node_id, dispatcher, first.session_id)
     finally:
-        await dispatcher.close()
+        await dispatcher.connection.close()
 
 
 def admit_worker(cluster: ManagerProcess, node: ManagerProcess) -> tuple[str, Credentials]:

@@ -38,6 +38,7 @@ from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from skep.process.clock import SystemClock
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.dispatchers import FakeManager
+from tests.fakes.link import start_loops
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.task_sockets import FakeTaskSockets
 from tests.integration.node.image_store import stream_chunks
@@ -107,11 +108,11 @@ async def harness() -> AsyncIterator[WorkerHarness]:
         async for _ in load(engine.containers.images, stream_chunks(busybox_archive())):
             pass
         worker_harness = WorkerHarness(engine.containers, root)
-        loops = [
-            worker_harness.worker.run(),
-            *worker_harness.worker.session_loops(worker_harness.manager, "s"),
+        worker, link = worker_harness.worker, worker_harness.manager.link()
+        running = [
+            *map(asyncio.ensure_future, (worker.run(), worker.follow_assignments(link))),
+            *start_loops(worker.list_loops(), worker.list_session_loops(link)),
         ]
-        running = [asyncio.ensure_future(loop) for loop in loops]
         yield worker_harness
         worker_harness.manager.assignment_messages.put_nowait(AssignmentsMessage(is_complete=True))
         await until(lambda: not worker_harness.engine.store.all())

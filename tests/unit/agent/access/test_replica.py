@@ -4,10 +4,13 @@ import msgspec
 import pytest
 
 from agent.access.replica import AccessReplica, AccessSync
-from agent.ports.dispatcher import SessionClosed
+from agent.link.link import StreamClosed
+from manager.access.rpc import split_access_update
+from protos import calls
 from skep.api.access.documents import AccessUpdate
 from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 from tests.fakes.access_source import build_policy
+from tests.fakes.link import fake_link
 from tests.fakes.records import FakeRecords
 
 POLICY = build_policy("ann viewer shop")
@@ -65,18 +68,19 @@ async def test_revocation_holds_on_a_full_disk_and_is_stored_later():
 async def test_update_that_a_full_disk_refuses_is_confirmed_and_handed_over_for_a_retry():
     records, confirmed, retries = FakeRecords(), [], []
 
-    class Leader:
-        async def watch_access(self, _session_id):
-            records.is_failing = True
-            yield update(ALL, is_complete=True)
+    async def watch(_request):
+        records.is_failing = True
+        for message in split_access_update(update(ALL, is_complete=True)):
+            yield message
 
-        async def confirm_access(self, _session_id, sequence):
-            confirmed.append(sequence)
+    async def confirm(request):
+        confirmed.append(request.sequence)
 
+    link = fake_link({calls.WATCH_ACCESS: watch, calls.CONFIRM_ACCESS: confirm})
     sync = AccessSync(await start(records))
     await sync.set_enabled(is_enabled=True)
-    with pytest.raises(SessionClosed):
-        await sync.run(Leader(), "s1", retries.append)
+    with pytest.raises(StreamClosed):
+        await sync.run(link, retries.append)
     records.is_failing = False
 
     assert (confirmed, [await write() for write in retries]) == ([1], [True])

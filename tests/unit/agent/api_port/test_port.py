@@ -5,16 +5,21 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 
+import msgspec
 from msgspec.structs import replace
 
 from agent.api_port.saved import read_saved_port
 from manager.api_port.authorities import create_authorities, sign_server_certificate
+from protos import calls
+from protos.call import decode_value
+from protos.skep.v1.api_port_pb2 import ApiPortSignResponse
 from skep.api.errors import Conflict, Unavailable
 from skep.api.http.listeners import CannotListen
-from skep.api.types.api_port import ApiPortOrder, ApiPortState, SignedCertificate
+from skep.api.types.api_port import ApiPortOrder, ApiPortReport, ApiPortState, SignedCertificate
 from skep.pki.certificates import verify_csr
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
+from tests.fakes.link import fake_link
 from tests.unit.agent.api_port.harness import create_port
 
 TAKEN_PORT = 22
@@ -39,16 +44,17 @@ class Surroundings:
     async def close(self):
         self.identity = None
 
-    async def sign_server_certificate(self, _session_id, csr):
+    async def sign_server_certificate(self, request):
         self.requests += 1
         if self.error:
             raise self.error
-        key, now_ns = verify_csr(csr), self.clock.now_ns()
+        key, now_ns = verify_csr(request.signing_request), self.clock.now_ns()
         pem = sign_server_certificate(self.authority, key, "n1", ["node1"], now_ns)
-        return SignedCertificate(certificate=pem, authority="", revision=self.revision)
+        signed = SignedCertificate(certificate=pem, authority="", revision=self.revision)
+        return ApiPortSignResponse(certificate=msgspec.msgpack.encode(signed))
 
-    async def report_api_port(self, _session_id, report):
-        self.report = report
+    async def report_api_port(self, request):
+        self.report = decode_value(request.report, ApiPortReport) if request.report else None
 
     async def wait_for(self, condition, step_s=1):
         async with asyncio.timeout(30):
@@ -66,7 +72,12 @@ async def run_port(tmp_path, **options):
     port = create_port(tmp_path / "api-port.json", world.clock, **options)
     await port.load()
     port.set_order(ORDER)
-    tasks = [asyncio.create_task(loop) for loop in (port.run(world), port.run_session(world, "s"))]
+    handlers = {
+        calls.SIGN_API_CERTIFICATE: world.sign_server_certificate,
+        calls.REPORT_API_PORT: world.report_api_port,
+    }
+    link = fake_link(handlers, world.clock)
+    tasks = [asyncio.create_task(loop) for loop in (port.run(world), port.run_session(link))]
     try:
         yield port, world
     finally:

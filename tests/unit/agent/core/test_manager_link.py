@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.core.manager_link import ManagerPeers
+from agent.link.core.manager_link import ManagerPeers
 
 TWO = ManagerPeers().with_managers([("a", "10.0.0.1:1"), ("b", "10.0.0.2:1")])
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.manager_link import LeaderLink, LinkFailure
+from agent.link.core.manager_link import LeaderLink, LinkFailure
 
 LEADER = "10.0.0.1:2377"
 

@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from agent.core.manager_link import RegistrationFailure, choose_backoff, get_ping_interval_s
+from agent.link.core.manager_link import RegistrationFailure, choose_backoff, get_ping_interval_s
 from manager.overload.core.cluster_size import get_reconnect_window_s
 
 

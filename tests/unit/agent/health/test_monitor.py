@@ -31,7 +31,7 @@ class Node:
 @pytest.fixture
 async def node():
     node = Node()
-    task = asyncio.create_task(node.monitor.run(node.manager, "session"))
+    task = asyncio.create_task(node.monitor.run(node.manager.link(node.clock)))
     yield node
     assert not task.done()
     task.cancel()

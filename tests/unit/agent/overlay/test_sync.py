@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from agent.link.link import StreamClosed
 from agent.overlay.sync import NoManagerReachable, OverlaySync
-from agent.ports.dispatcher import SessionClosed
 from skep.api.errors import Unavailable
 from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec
 from skep.api.types.overlay import (
@@ -21,6 +21,7 @@ from skep.api.types.overlay import (
 )
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
+from tests.fakes.link import start_loops
 from tests.fakes.overlay_plane import FakeOverlayPlane
 from tests.support.waiting import step_until
 
@@ -47,8 +48,8 @@ class OverlayHarness:
     @asynccontextmanager
     async def session(self) -> AsyncIterator[None]:
         """Run the loops of a session."""
-        coroutines = self.overlays.run(), *self.overlays.session_loops(self.manager, "s")
-        loops = [asyncio.ensure_future(loop) for loop in coroutines]
+        link = self.manager.link(self.clock)
+        loops = start_loops(self.overlays.list_loops(), self.overlays.list_session_loops(link))
         try:
             yield
         finally:
@@ -273,21 +274,18 @@ async def test_settle_returns_immediately_without_session() -> None:
     await OverlayHarness().overlays.wait_for_drain()
 
 
-async def test_end_of_stream_closes_session() -> None:
-    """The next session sends the complete state."""
+async def test_end_of_stream_ends_the_loop_so_that_it_is_restarted() -> None:
+    """The next stream sends the complete state."""
     harness = OverlayHarness()
 
-    async def empty_stream(session_id: str) -> AsyncIterator[OverlayUpdate]:
-        del session_id
+    async def empty_stream() -> AsyncIterator[OverlayUpdate]:
         for _ in range(0):
             yield OverlayUpdate()
 
     harness.manager.overlays = empty_stream  # type: ignore[method-assign]  # a stream that ends immediately
-    listen, *others = harness.overlays.session_loops(harness.manager, "s")
-    for loop in others:
-        loop.close()
-    with pytest.raises(SessionClosed):
-        await listen
+    listen = harness.overlays.list_session_loops(harness.manager.link())["overlay updates"]
+    with pytest.raises(StreamClosed):
+        await listen()
 
 
 def _tick(harness: OverlayHarness) -> bool:

@@ -12,6 +12,7 @@ from agent.core.overlay_state import AppliedUpdates
 from agent.core.overlay_updates import merge_updates
 from agent.overlay.sync import OverlaySync
 from skep.api.errors import Internal
+from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.gateway import GatewayReport, HostCertificate, HostRule, HttpRoute
 from skep.api.types.http_options import HttpOptions, PasswordFile
 from skep.api.types.overlay import (
@@ -24,6 +25,7 @@ from skep.api.types.overlay import (
     TargetsChange,
 )
 from skep.process.tasks import cancel
+from tests.fakes.link import start_loops
 from tests.support.waiting import step_until
 from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
 
@@ -32,6 +34,7 @@ WEB = OverlayService(
     id="web",
     names=("web",),
     targets={"t1": 1},
+    ports=(PortConfig(Protocol="tcp", PublishedPort=80, TargetPort=80),),
     port_subnets={("tcp", 80): ("10.1.0.0/16",)},
     http=HttpRoute(port=80, hosts=(HostRule(name="shop.test"),), certificates=(CERTIFICATE,)),
 )
@@ -68,7 +71,7 @@ def start_daemon(exec_root, node_id="n"):
 async def run_first_daemon(exec_root):
     harness = start_daemon(exec_root)
     confirmed = asyncio.Queue()
-    harness.manager.confirm_overlays = lambda _session, sequence, _tasks: confirmed.put(sequence)
+    harness.manager.confirm_overlays = lambda sequence, _tasks: confirmed.put(sequence)
     async with harness.session():
         harness.manager.overlay_updates.put_nowait(FIRST)
         await confirmed.get()
@@ -184,7 +187,7 @@ async def test_gateway_is_repaired_without_a_session(tmp_path):
     await run_first_daemon(tmp_path)
     harness = start_daemon(tmp_path)
     harness.plane.report = GatewayReport(problem="port 80")
-    running = asyncio.create_task(harness.overlays.run())
+    running = asyncio.gather(*start_loops(harness.overlays.list_loops()))
 
     await harness.overlays.restore()
 
@@ -204,7 +207,7 @@ async def test_failed_upkeep_is_repeated_and_does_not_end_the_node(tmp_path, met
         raise Internal("no room in the kernel")
 
     setattr(harness.plane, method, fail)
-    running = asyncio.create_task(harness.overlays.run())
+    running = asyncio.gather(*start_loops(harness.overlays.list_loops()))
     await harness.overlays.apply_update(FIRST)
 
     await step_until(lambda: harness.clock.advance(2) or len(calls) > 1 or running.done())
@@ -233,7 +236,7 @@ async def test_stop_waits_while_a_disconnected_node_may_return(heartbeat_s, call
     harness.overlays.heartbeat_s = heartbeat_s
     asked = []
 
-    async def never_settled(_session_id, _timeout_s, task_id):
+    async def never_settled(task_id):
         asked.append(task_id)
         return PropagationStatus(is_settled=False)
 

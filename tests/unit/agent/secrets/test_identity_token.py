@@ -6,8 +6,8 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_storage import TaskRecord
+from agent.secrets.env import IdentityToken
 from skep.api.errors import Forbidden, SkepError, Unavailable
 from skep.api.labels.table.privileges import IDENTITY_AUDIENCE, IDENTITY_FILE, IDENTITY_LIFETIME
 from skep.api.types.tasks import TaskState, TaskStatus

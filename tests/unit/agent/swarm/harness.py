@@ -2,45 +2,31 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from ipaddress import ip_address
 
-from agent.access.replica import AccessReplica, AccessSync
 from agent.core.addresses import HostInterfaces, Interface
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
-from agent.health.monitor import HealthMonitor
 from agent.ports.certificates import SourceAddress
 from agent.ports.manager import ManagerReady
 from agent.swarm.env import SwarmEnv, SwarmMembership
-from agent.swarm.node import NodeEnv, SwarmNode
+from agent.swarm.node import SwarmNode
 from skep.api.errors import Unsupported
-from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
-from tests.fakes.counters import idle_sampler, idle_traffic_sampler
-from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
+from tests.fakes.dispatchers import FakeConnector, FakeManager, session_message
 from tests.fakes.manager_api import FakeManagerClient
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
-from tests.fakes.overlay_plane import idle_overlays
-from tests.fakes.relays import FakeRelays
-from tests.fakes.wireguard_device import idle_wireguard
-from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
-from tests.unit.agent.api_port.harness import create_port
+from tests.fakes.swarm_node import create_node, no_host_networks
 
 SELF = "10.0.0.9:2377"
 LOCAL = "127.0.0.1:2377"
 REMOTE = "10.0.0.1:2377"
 JOIN = SwarmJoinRequest(RemoteAddrs=["10.0.0.1"], JoinToken="SWMTKN")
-
-
-async def no_host_networks() -> HostNetworks:
-    """Return the networks of a machine that has none."""
-    return HostNetworks()
 
 
 class SwarmHarness:
@@ -111,40 +97,13 @@ class SwarmHarness:
 
     async def new_node_without_session(self, state: SavedNodeState) -> SwarmNode:
         """Return a node whose session no manager has accepted yet."""
-        return SwarmNode(
-            NodeEnv(
-                file=self.file,
-                certificates=self.certificates,
-                launcher=self.launcher,
-                relays=FakeRelays(),
-                watch_disks=follow_no_events,
-                recover_hooks=follow_no_events,
-                dispatchers=FakeDispatchers(dict.fromkeys((SELF, LOCAL, REMOTE), self.leader)),
-                clock=FakeClock(),
-                random=lambda: 0.0,
-                describe=self._describe,
-                serve_tunnel=serve_idle_tunnel,
-                follow_events=follow_no_events,
-                worker=idle_worker(FakeClock()),
-                overlays=idle_overlays(FakeClock()),
-                wireguard=idle_wireguard(FakeClock()),
-                usage=idle_sampler(FakeClock()),
-                traffic=idle_traffic_sampler(FakeClock()),
-                track_mtu=lambda: asyncio.sleep(0),
-                set_cluster_mtu=lambda _: None,
-                host_networks=no_host_networks,
-                set_address_ranges=lambda *_: None,
-                health=HealthMonitor(FakeClock(), lambda: 0.0),
-                access=AccessSync(AccessReplica()),
-                api_port=create_port(),
-                report_volumes=lambda _: asyncio.Event().wait(),
-                serve_images=follow_no_events,
-                collect_images=follow_no_events,
-                report_images=lambda *_: asyncio.Event().wait(),
-                set_trust_policy=lambda _: asyncio.sleep(0, result=True),
-                set_compatibility_level=lambda _: asyncio.sleep(0),
-            ),
+        return create_node(
             state,
+            file=self.file,
+            certificates=self.certificates,
+            launcher=self.launcher,
+            connector=FakeConnector(dict.fromkeys((SELF, LOCAL, REMOTE), self.leader)),
+            describe=self._describe,
         )
 
     def joining_as(self, granted: NodeRole) -> None:

@@ -9,32 +9,25 @@ from dataclasses import replace
 
 import pytest
 
-from agent.access.replica import AccessReplica, AccessSync
+from agent.access.replica import AccessReplica
 from agent.core.addresses import NodeAddresses
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
-from agent.health.monitor import HealthMonitor
 from agent.ports.manager import ManagerFailed, ManagerReady
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
-from agent.swarm.node import NodeEnv, SwarmNode
+from agent.swarm.node import SwarmNode
 from skep.api.access.documents import POLICY_KEY
 from skep.api.errors import NotFound, Unavailable
 from skep.api.swarm_errors import InvalidJoinToken
 from skep.api.types.nodes import NodeDescription, NodeRole
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
-from tests.fakes.counters import idle_sampler, idle_traffic_sampler
-from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
+from tests.fakes.dispatchers import FakeConnector, FakeManager, session_message
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
-from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.records import FakeRecords
-from tests.fakes.relays import FakeRelays
-from tests.fakes.wireguard_device import idle_wireguard
-from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
+from tests.fakes.swarm_node import create_node
 from tests.support.waiting import run_ready_tasks, step_until
-from tests.unit.agent.api_port.harness import create_port
-from tests.unit.agent.swarm.harness import no_host_networks
 
 ADDRESSES = NodeAddresses("0.0.0.0:2377", "10.0.0.9:2377", "", "10.0.0.9")
 REMOTE = "10.0.0.1:2377"
@@ -52,6 +45,7 @@ class NodeHarness:
         state: SavedNodeState,
         certificates: FakeCertificates,
         *outcomes: ManagerReady | ManagerFailed,
+        change_hooks=list,
     ) -> None:
         self.certificates = certificates
         self.file = FakeNodeFile()
@@ -60,40 +54,19 @@ class NodeHarness:
         self.clock = FakeClock()
         self.access = AccessReplica()
         self.saved_trust_policy = b""
-        self.node = SwarmNode(
-            NodeEnv(
-                file=self.file,
-                certificates=certificates,
-                launcher=self.launcher,
-                relays=FakeRelays(),
-                watch_disks=follow_no_events,
-                recover_hooks=follow_no_events,
-                dispatchers=FakeDispatchers({REMOTE: self.leader, "127.0.0.1:2377": self.leader}),
-                clock=self.clock,
-                random=lambda: 0.0,
-                describe=self._describe,
-                serve_tunnel=serve_idle_tunnel,
-                follow_events=follow_no_events,
-                worker=idle_worker(self.clock),
-                overlays=idle_overlays(self.clock),
-                wireguard=idle_wireguard(self.clock),
-                usage=idle_sampler(self.clock),
-                traffic=idle_traffic_sampler(self.clock),
-                track_mtu=lambda: asyncio.sleep(0),
-                set_cluster_mtu=lambda _: None,
-                host_networks=no_host_networks,
-                set_address_ranges=lambda *_: None,
-                health=HealthMonitor(FakeClock(), lambda: 0.0),
-                access=AccessSync(self.access),
-                api_port=create_port(),
-                report_volumes=lambda _: asyncio.Event().wait(),
-                serve_images=follow_no_events,
-                collect_images=follow_no_events,
-                report_images=lambda *_: asyncio.Event().wait(),
-                set_trust_policy=self._set_trust_policy,
-                set_compatibility_level=lambda _: asyncio.sleep(0),
-            ),
+        self.failures: list[str] = []
+        self.node = create_node(
             state,
+            clock=self.clock,
+            replica=self.access,
+            set_trust_policy=self._set_trust_policy,
+            change_hooks=change_hooks,
+            file=self.file,
+            certificates=certificates,
+            launcher=self.launcher,
+            connector=FakeConnector({REMOTE: self.leader, "127.0.0.1:2377": self.leader}),
+            describe=self._describe,
+            on_failure=self.failures.append,
         )
 
     async def _set_trust_policy(self, document: bytes) -> bool:

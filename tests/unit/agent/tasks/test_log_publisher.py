@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any, cast
 
-from agent.ports.dispatcher import LogSubscriptionMessage, PublishLogsMessage
 from agent.ports.executor import ContainerLogChunk
+from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
 from skep.api.types.assignments import AssignedTask
@@ -18,7 +18,7 @@ from skep.api.types.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.notifier import Notifier
 from tests.fakes.dispatchers import FakeManager
-from tests.fakes.task_logs import FakeTaskLogs
+from tests.fakes.task_logs import START, FakeTaskLogs
 from tests.support.waiting import until
 
 
@@ -51,8 +51,8 @@ class PublisherHarness:
 @asynccontextmanager
 async def running_publisher() -> AsyncIterator[PublisherHarness]:
     harness = PublisherHarness()
-    subscriptions = harness.manager.listen_for_requests("s1")
-    task = asyncio.ensure_future(harness.publisher.run(harness.manager, "s1", subscriptions))
+    subscriptions = harness.manager.listen_for_requests()
+    task = asyncio.ensure_future(harness.publisher.run(harness.manager.link(), subscriptions))
     try:
         yield harness
     finally:
@@ -64,7 +64,7 @@ LIVE = PublishLogsMessage(watermark_ns=LIVE_WATERMARK_NS)
 
 
 def of_task(data: bytes) -> PublishLogsMessage:
-    return PublishLogsMessage(data, task_id="t1")
+    return PublishLogsMessage(data, task_id="t1", position=START)
 
 
 async def test_log_resumes_after_subscribers_position() -> None:
@@ -177,7 +177,7 @@ async def test_log_that_is_furthest_behind_is_read_next() -> None:
 async def test_kept_logs_cover_the_tasks_whose_containers_are_gone() -> None:
     async with running_publisher() as harness:
         harness.logs.chunks["c1"] = [b"one"]
-        harness.logs.kept_chunks = [ContainerLogChunk(b"old")]
+        harness.logs.kept_chunks = [ContainerLogChunk(b"old", START)]
         harness.add("t1", "c1", TaskState.RUNNING)
         harness.add("t2", None, TaskState.FAILED)
         kept = KeptLogSelector(stack="shop")
@@ -187,7 +187,11 @@ async def test_kept_logs_cover_the_tasks_whose_containers_are_gone() -> None:
         )
 
         sent = await harness.sent("r1", 3)
-        assert sent == [of_task(b"one"), PublishLogsMessage(b"old", task_id="kept:n"), None]
+        assert sent == [
+            of_task(b"one"),
+            PublishLogsMessage(b"old", task_id="kept:n", position=START),
+            None,
+        ]
         assert harness.logs.kept_reads == [(kept, LogOptions(), {"t1"})]
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
 
 from agent.tasks.reporter import Reporter
+from protos import calls
 from skep.api.types.tasks import TaskState, TaskStatus
+from tests.fakes.link import fake_link
 from tests.support.waiting import step_until
 
 
@@ -16,10 +17,9 @@ class SizeCheckingDispatcher:
     def __init__(self) -> None:
         self.sizes: list[int] = []
 
-    async def update_task_status(self, session_id: str, batch: Mapping[str, TaskStatus]) -> None:
-        del session_id
-        assert sum(len(status.Err.encode()) for status in batch.values()) < 4 << 20
-        self.sizes.append(len(batch))
+    async def update_task_status(self, request) -> None:
+        assert request.ByteSize() < 4 << 20
+        self.sizes.append(len(request.updates))
 
 
 async def test_long_errors_are_split_into_several_batches() -> None:
@@ -29,7 +29,8 @@ async def test_long_errors_are_split_into_several_batches() -> None:
         status = TaskStatus(State=TaskState.FAILED, Err="\N{SNOWMAN}" * 4000)
         reporter.report(f"t{number}", status)
 
-    running = asyncio.ensure_future(reporter.run(manager, "s"))  # type: ignore[arg-type] # one call
+    link = fake_link({calls.REPORT_TASKS: manager.update_task_status})
+    running = asyncio.ensure_future(reporter.run(link))
     await step_until(lambda: sum(manager.sizes) == 1500, "all reports")
     running.cancel()
 

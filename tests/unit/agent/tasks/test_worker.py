@@ -34,6 +34,7 @@ from tests.fakes.clock import FakeClock
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.executor import FakeContainer, FakeExecutor
+from tests.fakes.link import start_loops
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.task_files import FakeTaskFiles
 from tests.fakes.task_logs import FakeTaskLogs
@@ -76,15 +77,20 @@ class WorkerHarness:
 
     @asynccontextmanager
     async def running(self, *, session: bool = True) -> AsyncIterator[None]:
-        loops = [asyncio.ensure_future(self.worker.run())]
+        loops = [asyncio.ensure_future(self.worker.run()), *start_loops(self.worker.list_loops())]
         if session:
-            loops += map(asyncio.ensure_future, self.worker.session_loops(self.manager, "s"))
+            loops += self.start_session("s")
         try:
             yield
         finally:
             for loop in loops:
                 loop.cancel()
             await asyncio.wait(loops)
+
+    def start_session(self, session_id: str) -> list[asyncio.Future[None]]:
+        link = self.manager.link(self.clock, session_id)
+        assignments = asyncio.ensure_future(self.worker.follow_assignments(link))
+        return [assignments, *start_loops(self.worker.list_session_loops(link))]
 
     def assign(self, *tasks: AssignedTask, complete: bool = False) -> None:
         self.manager.assignment_messages.put_nowait(
@@ -263,9 +269,7 @@ async def test_an_unhealthy_task_is_stopped_and_fails(
 
 async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: WorkerHarness) -> None:
     """The task must get no new connections while it stops."""
-    loops = [
-        asyncio.ensure_future(loop) for loop in harness.networks.session_loops(harness.manager, "s")
-    ]
+    loops = start_loops(harness.networks.list_session_loops(harness.manager.link()))
     harness.manager.overlay_updates.put_nowait(OverlayUpdate(is_complete=True, sequence=1))
     await step_until(lambda: harness.manager.confirmed == [1])
     harness.executor.probed = True
@@ -652,13 +656,10 @@ async def test_failed_report_is_resent_in_next_session() -> None:
     async with harness.running(session=False):
         harness.assign(TASK)
         with pytest.raises(SkepError, match="gone"):
-            await asyncio.gather(*harness.worker.session_loops(harness.manager, "s"))
+            await harness.worker.follow_assignments(harness.manager.link())
         harness.manager = FakeManager()
         harness.assign(TASK, complete=True)
-        loops = [
-            asyncio.ensure_future(loop)
-            for loop in harness.worker.session_loops(harness.manager, "s2")
-        ]
+        loops = harness.start_session("s2")
 
         await harness.reported(TaskState.RUNNING)
 
@@ -692,10 +693,7 @@ async def test_task_interrupted_before_being_stored_runs_in_next_session() -> No
     async with harness.running(session=False):
         harness.records.may_write.clear()
         harness.assign(TASK, complete=True)
-        loops = [
-            asyncio.ensure_future(loop)
-            for loop in harness.worker.session_loops(harness.manager, "s1")
-        ]
+        loops = harness.start_session("s1")
         await step_until(lambda: "t" in harness.worker._runners)
         for loop in loops:
             loop.cancel()
@@ -703,10 +701,7 @@ async def test_task_interrupted_before_being_stored_runs_in_next_session() -> No
         harness.records.may_write.set()
 
         harness.assign(TASK, complete=True)
-        loops = [
-            asyncio.ensure_future(loop)
-            for loop in harness.worker.session_loops(harness.manager, "s2")
-        ]
+        loops = harness.start_session("s2")
 
         await harness.reported(TaskState.RUNNING)
         assert "t" in harness.records.tasks
@@ -738,10 +733,7 @@ async def test_recovered_disk_restarts_session() -> None:
     harness = WorkerHarness()
     async with harness.running(session=False):
         harness.records.error = Internal("full")
-        loops = [
-            asyncio.ensure_future(loop)
-            for loop in harness.worker.session_loops(harness.manager, "s")
-        ]
+        loops = harness.start_session("s")
         harness.assign(TASK)
         await step_until(lambda: harness.manager.pauses == ["s"])
 

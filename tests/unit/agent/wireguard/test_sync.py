@@ -1,9 +1,8 @@
 """The agent's side of WireGuard. tests/unit/manager/wireguard runs it against the leader."""
 
-import asyncio
-
 from skep.api.types.wireguard import WireGuardPhase
 from skep.process.tasks import cancel
+from tests.fakes.link import start_loops
 from tests.fakes.wireguard_cluster import wireguard_cluster
 
 
@@ -16,8 +15,7 @@ async def test_overlays_of_a_new_node_start_only_after_it_has_applied_the_phase(
             phases.append(new.phase)
 
         new.sync.set_enabled(is_enabled=True)
-        (loop,) = new.sync.hold_back(lambda: [follow_overlays()])
-        running = asyncio.create_task(loop)
+        (running,) = start_loops(new.sync.hold_back({"overlays": follow_overlays}))
         await world.idle(1)
         await new.connect()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.adapters.assignments_wire import assignments_from_wire
+from agent.tasks.assignments_wire import assignments_from_wire
 from manager.dispatcher.assignments_wire import change_to_wire
 from manager.dispatcher.core.assign import AssignmentChange
 from skep.api.types.assignments import AssignedSecret, AssignedTask

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
 from agent.data.inventory import list_named_volumes
-from agent.swarm.volume_reporter import VolumeReporter
+from agent.inventory.reporter import VolumeReporter
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
@@ -20,7 +21,8 @@ from manager.inventory.reports import store_report
 from manager.nodes.operations import remove_node
 from manager.state.core.query import View
 from manager.state.objects.task import Task
-from skep.api.errors import InvalidArgument, Unsupported
+from protos import calls
+from skep.api.errors import InvalidArgument, Unavailable, Unsupported
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import InventoryReport, ReportedVolume, classify_storage
@@ -28,8 +30,10 @@ from skep.api.types.nodes import EngineDescription, NodeDescription
 from skep.api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
+from tests.fakes.link import fake_link, supervise
 from tests.fakes.records import FakeRecords
 from tests.fakes.small_cluster import small_cluster
+from tests.support.waiting import run_ready_tasks
 from tests.unit.manager.state.core.builders import node, state_after
 
 
@@ -86,9 +90,10 @@ class Agent:
     @asynccontextmanager
     async def session(self):
         reporter = VolumeReporter(
-            lambda: list_named_volumes(self.volumes), self.volumes.changed, self.clock, lambda: 0.0
+            lambda: list_named_volumes(self.volumes), self.volumes.changed, self.clock
         )
-        task = asyncio.create_task(reporter.run(self))
+        link = fake_link({calls.REPORT_INVENTORY: self.report_inventory}, self.clock)
+        task = asyncio.create_task(supervise(link, {"inventory": partial(reporter.run, link)}))
         yield task
         await cancel(task)
 
@@ -138,6 +143,18 @@ async def test_constant_changes_cause_one_report_in_a_period(cluster) -> None:
 async def test_refusal_by_an_older_manager_does_not_end_the_session(cluster) -> None:
     agent = Agent(cluster)
     agent.error = Unsupported("unknown method")
+
+    async with agent.session() as task:
+        await agent.settle(lambda: agent.reports)
+        agent.clock.advance(600)
+        await run_ready_tasks()
+
+        assert (len(agent.reports), task.done()) == (1, False)
+
+
+async def test_failed_report_is_repeated(cluster) -> None:
+    agent = Agent(cluster)
+    agent.error = Unavailable("the leader is busy")
 
     async with agent.session() as task:
         await agent.settle(lambda: len(agent.reports) == 2)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agent.adapters.dispatcher_client import reassemble_updates
+from agent.overlay.inbox import reassemble_updates
 from manager.dispatcher.overlay_messages import split_update
 from manager.gateway.core.certificates import find_affected_services
 from manager.secrets.kinds import SECRET

@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
+from agent.link.messages import LeaderRedirect, SessionMessage, SessionRequest
 from skep.api.errors import Unavailable, Unsupported
 from tests.fakes.dispatchers import FakeManager, session_message
 from tests.fakes.relays import RELAYED, FakeRelays
-from tests.unit.agent.swarm.test_session import BOTH, ONE, TWO, SessionHarness
+from tests.unit.agent.link.test_session import BOTH, ONE, TWO, SessionHarness
 
 
 class Follower(FakeManager):
@@ -46,19 +46,19 @@ class Cluster(SessionHarness):
         self.relays = FakeRelays()
         super().__init__(self.relays)
         self.direct, self.relayed = Leader(), Leader()
-        self.dispatchers.managers = {ONE: self.direct, TWO: Follower(), RELAYED: self.relayed}
+        self.connector.managers = {ONE: self.direct, TWO: Follower(), RELAYED: self.relayed}
 
     def cut(self, fault: str = "silent") -> None:
         if fault == "handshake":
             self.direct.fails_handshakes = True
         else:
-            getattr(self.dispatchers, fault).add(ONE)
+            getattr(self.connector, fault).add(ONE)
         self.direct.messages.put_nowait(None)
 
     def heal(self) -> None:
         self.direct.fails_handshakes = False
-        self.dispatchers.silent.clear()
-        self.dispatchers.closed.clear()
+        self.connector.silent.clear()
+        self.connector.closed.clear()
 
     async def advance(self, seconds: float) -> None:
         for _ in range(round(seconds * 10)):
@@ -117,7 +117,7 @@ async def test_flapping_link_does_not_get_the_session_back(cluster: Cluster) -> 
     for _ in range(5):
         cluster.heal()
         await cluster.advance(2)
-        cluster.dispatchers.closed.add(ONE)
+        cluster.connector.closed.add(ONE)
         await cluster.advance(2)
 
     assert (len(cluster.direct.registrations), len(cluster.relayed.registrations)) == (1, 1)

@@ -8,16 +8,16 @@ from dataclasses import replace
 
 import pytest
 
-from agent.core.manager_link import ManagerPeers
-from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
-from agent.swarm.relay_fallback import RelayFallback
-from agent.swarm.session import ManagerSession, SessionEnv
+from agent.link.core.manager_link import ManagerPeers
+from agent.link.messages import LeaderRedirect, SessionMessage, SessionRequest
+from agent.link.relay_fallback import RelayFallback
+from agent.link.session import ManagerSession, SessionEnv
 from skep.api.errors import NotFound, Overloaded, SkepError, Unavailable
 from skep.api.types.nodes import NodeDescription
 from skep.pki.channels import Credentials
 from skep.process.notifier import Notifier
 from tests.fakes.clock import FakeClock
-from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
+from tests.fakes.dispatchers import FakeConnector, FakeManager, session_message
 from tests.fakes.relays import FakeRelays
 from tests.support.waiting import run_ready_tasks, step_until
 
@@ -30,7 +30,7 @@ class SessionHarness:
 
     def __init__(self, relays: FakeRelays | None = None) -> None:
         self.managers = {ONE: FakeManager(), TWO: FakeManager()}
-        self.dispatchers = FakeDispatchers(dict(self.managers))
+        self.connector = FakeConnector(dict(self.managers))
         self.clock = FakeClock()
         self.hostname = "a"
         self.random = 0.0
@@ -42,7 +42,7 @@ class SessionHarness:
         self.relay_fallback = relays and RelayFallback(relays, self.clock)
         self.own_address = ""
         env = SessionEnv(
-            dispatchers=self.dispatchers,
+            connector=self.connector,
             clock=self.clock,
             random=lambda: self.random,
             credentials=lambda: self.credentials,
@@ -118,7 +118,7 @@ async def test_leader_redirect_is_followed_immediately(harness: SessionHarness) 
 
     await harness.registered(at=TWO)
 
-    assert harness.dispatchers.tried == [ONE, TWO]
+    assert harness.connector.tried == [ONE, TWO]
 
 
 async def test_redirect_loop_backs_off(harness: SessionHarness) -> None:
@@ -130,7 +130,7 @@ async def test_redirect_loop_backs_off(harness: SessionHarness) -> None:
     for _ in range(100):
         await asyncio.sleep(0)
 
-    assert len(harness.dispatchers.tried) == 4, "three hops, then a wait"
+    assert len(harness.connector.tried) == 4, "three hops, then a wait"
 
 
 async def test_unreachable_manager_fails_over_to_another(harness: SessionHarness) -> None:
@@ -200,7 +200,7 @@ async def test_changed_description_registers_again(harness: SessionHarness) -> N
 
 
 async def test_reconnect_backoff_grows(harness: SessionHarness) -> None:
-    harness.dispatchers.managers.clear()
+    harness.connector.managers.clear()
     for manager in harness.managers.values():
         manager.messages.put_nowait(Unavailable("gone"))
     await step_until(lambda: len(harness.losses) == 1)
@@ -227,7 +227,7 @@ async def test_failing_managers_are_tried_in_turn(harness: SessionHarness) -> No
     for _ in range(5):
         await _advance(harness, 8)
 
-    assert harness.dispatchers.tried == [ONE, TWO] * 3
+    assert harness.connector.tried == [ONE, TWO] * 3
 
 
 async def test_refused_registration_waits_and_keeps_its_connection(harness: SessionHarness) -> None:
@@ -238,7 +238,7 @@ async def test_refused_registration_waits_and_keeps_its_connection(harness: Sess
     await _advance(harness, 0.2)
 
     await harness.registered(2)
-    assert (harness.dispatchers.tried, harness.losses) == ([ONE], [])
+    assert (harness.connector.tried, harness.losses) == ([ONE], [])
 
 
 async def test_return_after_a_lost_session_is_spread(harness: SessionHarness) -> None:
@@ -249,10 +249,10 @@ async def test_return_after_a_lost_session_is_spread(harness: SessionHarness) ->
     harness.managers[ONE].messages.put_nowait(None)
 
     await _advance(harness, 5)
-    assert harness.dispatchers.tried == [ONE]
+    assert harness.connector.tried == [ONE]
     await _advance(harness, 0.1)
 
-    assert harness.dispatchers.tried == [ONE, TWO]
+    assert harness.connector.tried == [ONE, TWO]
 
 
 async def test_likely_next_leader_is_tried_first_and_once(harness: SessionHarness) -> None:
@@ -264,7 +264,7 @@ async def test_likely_next_leader_is_tried_first_and_once(harness: SessionHarnes
     for _ in range(2):
         await _advance(harness, 1)
 
-    assert harness.dispatchers.tried == [ONE, "10.0.0.3:2377", TWO]
+    assert harness.connector.tried == [ONE, "10.0.0.3:2377", TWO]
 
 
 async def _register_in_large_cluster(harness: SessionHarness) -> None:
@@ -283,7 +283,7 @@ async def test_node_of_a_large_cluster_registers_on_its_standby_connection(
     await _advance(harness, 1)
 
     assert [request.is_probe for request in harness.managers[TWO].registrations] == [True, False]
-    assert harness.dispatchers.tried == [ONE, TWO]
+    assert harness.connector.tried == [ONE, TWO]
 
 
 async def test_failed_standby_connection_is_not_used(harness: SessionHarness) -> None:
@@ -294,7 +294,7 @@ async def test_failed_standby_connection_is_not_used(harness: SessionHarness) ->
 
     await _advance(harness, 1)
 
-    assert harness.dispatchers.tried == [ONE, TWO, TWO]
+    assert harness.connector.tried == [ONE, TWO, TWO]
 
 
 async def test_node_of_a_small_cluster_has_no_standby_connection(harness: SessionHarness) -> None:
@@ -304,7 +304,7 @@ async def test_node_of_a_small_cluster_has_no_standby_connection(harness: Sessio
 
     await _advance(harness, 1000)
 
-    assert harness.dispatchers.tried == [ONE]
+    assert harness.connector.tried == [ONE]
 
 
 async def test_crowded_leader_is_tried_three_times_before_another_manager(
@@ -319,7 +319,7 @@ async def test_crowded_leader_is_tried_three_times_before_another_manager(
         harness.managers[TWO].messages.put_nowait(None)
     await _advance(harness, 1)
 
-    assert harness.dispatchers.tried == [ONE, TWO, TWO, TWO, ONE]
+    assert harness.connector.tried == [ONE, TWO, TWO, TWO, ONE]
 
 
 async def test_session_with_a_slow_leader_is_kept(harness: SessionHarness) -> None:
@@ -364,10 +364,10 @@ async def test_leader_that_was_slow_has_longer_until_the_first_check(
 
     await _advance(harness, 5)
     await _advance(harness, 5.9)
-    assert harness.dispatchers.tried == [ONE]
+    assert harness.connector.tried == [ONE]
     await _advance(harness, 0.2)
 
-    assert harness.dispatchers.tried == [ONE, TWO]
+    assert harness.connector.tried == [ONE, TWO]
 
 
 async def test_registration_with_a_frozen_leader_moves_to_the_new_one(
@@ -413,34 +413,34 @@ async def test_node_registers_within_a_second_after_its_link_returns(
     harness: SessionHarness, fault: str, cut_s: float
 ) -> None:
     await harness.registered()
-    cut: set[str] = getattr(harness.dispatchers, fault)
+    cut: set[str] = getattr(harness.connector, fault)
     cut.update({ONE, TWO})
     harness.managers[ONE].messages.put_nowait(None)
     await _advance_in_steps(harness, cut_s)
-    assert harness.dispatchers.tried == [ONE]
-    assert len(harness.dispatchers.checked) <= 10 + 4 * cut_s
+    assert harness.connector.tried == [ONE]
+    assert len(harness.connector.checked) <= 10 + 4 * cut_s
 
     cut.clear()
     await _advance_in_steps(harness, 1.1)
 
-    assert len(harness.dispatchers.tried) == 2
+    assert len(harness.connector.tried) == 2
 
 
 async def test_silent_manager_does_not_delay_the_next(harness: SessionHarness) -> None:
     managers = (*BOTH, ("m3", "10.0.0.3:2377"))
     message = replace(session_message(managers=managers), successor_address="10.0.0.3:2377")
     await harness.registered(message=message)
-    harness.dispatchers.silent.add("10.0.0.3:2377")
+    harness.connector.silent.add("10.0.0.3:2377")
     harness.managers[ONE].messages.put_nowait(None)
 
     await _advance_in_steps(harness, 0.4)
 
-    assert harness.dispatchers.tried == [ONE, TWO]
+    assert harness.connector.tried == [ONE, TWO]
 
 
 async def test_error_names_the_manager_that_does_not_answer(harness: SessionHarness) -> None:
     await harness.registered(message=session_message())
-    harness.dispatchers.silent.add(ONE)
+    harness.connector.silent.add(ONE)
     harness.managers[ONE].messages.put_nowait(None)
 
     await _advance_in_steps(harness, 2.5)

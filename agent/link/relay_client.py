@@ -19,7 +19,7 @@ from typing import Any, Final, Self
 
 import structlog
 
-from agent.ports.dispatcher import RelayRoute
+from agent.link.connection import RelayRoute
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
 from skep.api.errors import SkepError, Unavailable

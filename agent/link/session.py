@@ -14,8 +14,9 @@ their reconnects after losing a session. In a small cluster, the window is zero.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -25,25 +26,27 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.host_networks import has_network_change
-from agent.core.manager_link import (
+from agent.link.connection import Connector
+from agent.link.core.manager_link import (
     LeaderLink,
     LinkFailure,
     ManagerPeers,
     RegistrationFailure,
     choose_backoff,
 )
-from agent.ports.dispatcher import (
-    DispatcherClient,
-    DispatcherClientFactory,
-    LeaderRedirect,
-    SessionClosed,
-    SessionMessage,
-    SessionRequest,
+from agent.link.heartbeats import Heartbeats
+from agent.link.link import LeaderTooOld, Link, StreamClosed
+from agent.link.messages import LeaderRedirect, SessionMessage, SessionRequest, watch_session
+from agent.link.reachability import Unreachable, find_reachable
+from agent.link.relay_fallback import RelayFallback
+from agent.link.standby import StandbyConnection
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import (
+    HeartbeatRequest,
+    NodeLeaveRequest,
+    PauseRequest,
+    PingRequest,
 )
-from agent.swarm.heartbeats import Heartbeats
-from agent.swarm.reachability import Unreachable, find_reachable
-from agent.swarm.relay_fallback import RelayFallback
-from agent.swarm.standby import StandbyConnection
 from skep.api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
 from skep.api.swarm_errors import NoLeader
 from skep.pki.channels import Credentials
@@ -75,14 +78,14 @@ _LEAVE_TIMEOUT_S = 5.0
 _Messages = AsyncIterator[SessionMessage | LeaderRedirect]
 
 
-def _no_loops(_dispatcher: DispatcherClient, _session_id: str) -> Sequence[Never]:
-    return ()
+async def _send_plain_heartbeat(link: Link) -> float:
+    response = await link.call(calls.HEARTBEAT, HeartbeatRequest(session_id=link.session_id))
+    return response.period_ms / 1000
 
 
-async def _send_plain_heartbeat(
-    dispatcher: DispatcherClient, session_id: str, timeout_s: float
-) -> float:
-    return (await dispatcher.heartbeat(session_id, timeout_s)).period_s
+async def _ping(link: Link) -> None:
+    with suppress(LeaderTooOld):  # its refusal is an answer too
+        await link.call(calls.PING, PingRequest())
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,15 +96,15 @@ class SessionEnv:
     credentials_changed:  waits until the given credentials are outdated.
     on_message:           receives each session message.
     on_session_lost:      receives the error that ended a session.
-    session_loops:        returns the coroutines that run for as long as the session.
-    send_heartbeat:       sends a heartbeat with a timeout; returns the next heartbeat period.
+    session_loops:        returns coroutines that run during the session; the first to end ends it.
+    send_heartbeat:       sends a heartbeat; returns the next heartbeat period.
     before_heartbeat:     receives the delay in seconds until the next heartbeat.
     dial_address:         returns the address to dial for a manager's advertised address.
     is_own_manager:       returns whether an address belongs to this node's own manager.
     relay_fallback:       relays through a follower while the direct link to the leader is down.
     """
 
-    dispatchers: DispatcherClientFactory
+    connector: Connector
     clock: Clock
     random: RandomSource
     credentials: Callable[[], Credentials]
@@ -109,12 +112,8 @@ class SessionEnv:
     build_request: Callable[[str], Awaitable[SessionRequest]]
     on_message: Callable[[SessionMessage], Awaitable[None]]
     on_session_lost: Callable[[SkepError], None]
-    session_loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = (
-        _no_loops
-    )
-    send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = (
-        _send_plain_heartbeat
-    )
+    session_loops: Callable[[Link], Sequence[Awaitable[Any]]] = lambda _link: ()
+    send_heartbeat: Callable[[Link], Awaitable[float]] = _send_plain_heartbeat
     before_heartbeat: Callable[[float], None] = lambda _delay_s: None
     dial_address: Callable[[str], str] = str  # by default, the address is unchanged
     is_own_manager: Callable[[str], bool] = lambda _address: False
@@ -141,12 +140,12 @@ class ManagerSession:
         self._session_id = ""
         self._failures = 0
         self._recent_attempts: list[str] = []
-        self._link = LeaderLink()
+        self._route = LeaderLink()
         self._reconnect_window_s = self._heartbeat_s = 0.0
         self._lost_at_s = self._logged_at_s = -math.inf
         self._successor_address = ""
         self._has_lost_session = False
-        self._dispatcher: DispatcherClient | None = None
+        self._link: Link | None = None
         self._check_requested = asyncio.Event()
         self._standby = StandbyConnection(self._dial)
 
@@ -156,10 +155,11 @@ class ManagerSession:
 
     async def pause(self) -> None:
         """Notify the managers that this agent is restarting; do nothing without a session."""
-        if self._dispatcher is None:
+        if self._link is None:
             return
         try:
-            await self._dispatcher.pause(self._session_id, _PAUSE_TIMEOUT_S)
+            request = PauseRequest(session_id=self._session_id)
+            await self._link.call(calls.PAUSE, request, _PAUSE_TIMEOUT_S)
         except SkepError as error:
             log.info("session.not_paused", error=error.message)
 
@@ -177,7 +177,7 @@ class ManagerSession:
                 for address in (peer.address for peer in peers if peer.address != own_address):
                     try:
                         async with self._open_client(address) as client:
-                            await client.leave(_LEAVE_TIMEOUT_S)
+                            await client.call(calls.LEAVE, NodeLeaveRequest())
                     except SkepError as error:
                         log.info(
                             "session.leave_not_announced", manager=address, error=error.message
@@ -222,7 +222,7 @@ class ManagerSession:
             if redirect is None:
                 # The agent ended the session on purpose; the same manager is still the leader.
                 leader_address, redirects = address, 0
-                referrer = referrer if self._link.is_relayed else ""
+                referrer = referrer if self._route.is_relayed else ""
             elif redirect.address and redirects < _MAX_REDIRECTS:
                 self._remember_attempt(address)
                 self.peers = self.peers.with_address(redirect.node_id, redirect.address)
@@ -245,15 +245,15 @@ class ManagerSession:
         """
         relay_fallback = self._env.relay_fallback
         if relay_fallback is None or any(map(self._env.is_own_manager, (address, referrer))):
-            self._link = LeaderLink()
+            self._route = LeaderLink()
             return await self._connect_directly(address)
-        self._link = self._link.start_attempt(address)
-        if not self._link.is_relayed:
+        self._route = self._route.start_attempt(address)
+        if not self._route.is_relayed:
             try:
                 return await self._connect_directly(address)
             except Unavailable as error:
-                self._link = self._link.record_failure(self._classify_link_failure(error))
-                if not self._link.is_relayed:
+                self._route = self._route.record_failure(self._classify_link_failure(error))
+                if not self._route.is_relayed:
                     raise
         async with relay_fallback.open(referrer, address, self._env.credentials()):
             return await self._connect(address)
@@ -299,7 +299,7 @@ class ManagerSession:
         return await find_reachable([address, *others], self._check_port, self._env.clock)
 
     async def _check_port(self, address: str) -> None:
-        await self._env.dispatchers.check_port(self._env.dial_address(address))
+        await self._env.connector.check_port(self._env.dial_address(address))
 
     def _is_leader_probably_busy(self, started_s: float) -> bool:
         """Return whether an attempt probably timed out because a large cluster's leader is busy.
@@ -320,19 +320,20 @@ class ManagerSession:
 
     async def _prepare_client(self, address: str) -> None:
         if not self._env.is_own_manager(address):
-            await self._env.dispatchers.prepare_remote()
+            await self._env.connector.prepare_remote()
 
     @asynccontextmanager
-    async def _open_client(self, address: str) -> AsyncIterator[DispatcherClient]:
+    async def _open_client(self, address: str) -> AsyncIterator[Link]:
         await self._prepare_client(address)
         client = self._dial(address, self._env.credentials())
         try:
             yield client
         finally:
-            await client.close()
+            await client.connection.close()
 
-    def _dial(self, address: str, credentials: Credentials) -> DispatcherClient:
-        return self._env.dispatchers.connect(self._env.dial_address(address), credentials)
+    def _dial(self, address: str, credentials: Credentials) -> Link:
+        connection = self._env.connector.connect(self._env.dial_address(address), credentials)
+        return Link(connection, self._env.clock, self._env.random)
 
     async def _connect(self, address: str) -> LeaderRedirect | None:
         """Run a session with this manager until it ends.
@@ -343,36 +344,38 @@ class ManagerSession:
         """
         await self._prepare_client(address)
         credentials = self._env.credentials()
-        dispatcher = self._standby.take(self._resolve(address), credentials)
+        link = self._standby.take(self._resolve(address), credentials)
         try:
-            return await self._run_session(dispatcher, address, credentials)
+            return await self._run_session(link, address, credentials)
         finally:
-            await dispatcher.close()
+            await link.connection.close()
 
     async def _run_session(
-        self, dispatcher: DispatcherClient, address: str, credentials: Credentials
+        self, link: Link, address: str, credentials: Credentials
     ) -> LeaderRedirect | None:
         request = await self._env.build_request(self._session_id)
         started_s = self._env.clock.now_s()
-        first_message, messages = await self._register(dispatcher, address, request)
+        first_message, messages = await self._register(link, address, request)
         if isinstance(first_message, LeaderRedirect):
             return first_message
         latency_s = self._env.clock.now_s() - started_s
-        self._failures, self._link = 0, self._link.record_session()
+        self._failures, self._route = 0, self._route.record_session()
         self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first_message.session_id)
         await self._handle_message(first_message)
+        is_relayed = self._env.relay_fallback is not None and self._env.relay_fallback.is_active
+        link = dataclasses.replace(link, session_id=self._session_id, is_relayed=is_relayed)
         heartbeats = Heartbeats(
             clock=self._env.clock,
             random=self._env.random,
-            send=partial(self._env.send_heartbeat, dispatcher, first_message.session_id),
+            send=partial(self._env.send_heartbeat, link),
             before_send=self._env.before_heartbeat,
-            ping=None if self._env.is_own_manager(address) else dispatcher.ping,
+            ping=None if self._env.is_own_manager(address) else partial(_ping, link),
             get_reconnect_window_s=lambda: self._reconnect_window_s,
             wait_for_other_leader=partial(self._wait_for_other_leader, address),
         )
-        self._dispatcher = dispatcher
+        self._link = link
         try:
             return await wait_first(
                 self._receive_messages(messages),
@@ -382,21 +385,21 @@ class ManagerSession:
                 self._env.credentials_changed(credentials),
                 self._keep_standby(credentials),
                 self._wait_for_direct_link(address),
-                *self._env.session_loops(dispatcher, first_message.session_id),
+                *self._env.session_loops(link),
             )
         finally:
-            self._dispatcher, self._has_lost_session = None, True
+            self._link, self._has_lost_session = None, True
             self._lost_at_s = self._env.clock.now_s()
 
     async def _register(
-        self, dispatcher: DispatcherClient, address: str, request: SessionRequest
+        self, link: Link, address: str, request: SessionRequest
     ) -> tuple[SessionMessage | LeaderRedirect, _Messages]:
         """Open a session; return its first message and the stream of later messages.
 
         If the leader is overloaded, retry on the same connection, to avoid another handshake.
         """
         while True:
-            messages = dispatcher.session(request)
+            messages = watch_session(link, request)
             try:
                 first_message = await wait_first(
                     _read_first(messages, _REGISTRATION_TIMEOUT_S),
@@ -404,7 +407,7 @@ class ManagerSession:
                 )
             except Overloaded as error:
                 log.info("session.postponed", again_in_s=error.retry_after_s)
-                await self._env.clock.sleep(error.retry_after_s + self._env.random())
+                await link.wait_out(error)
             else:
                 return first_message, messages
 
@@ -413,7 +416,7 @@ class ManagerSession:
             if isinstance(message, LeaderRedirect):
                 return message
             await self._handle_message(message)
-        raise SessionClosed
+        raise StreamClosed
 
     async def _handle_message(self, message: SessionMessage) -> None:
         self.peers = self.peers.with_managers(message.managers)
@@ -465,13 +468,11 @@ class ManagerSession:
                     continue
             await self._standby.close()  # otherwise gRPC would keep dialling a dead manager
 
-    async def _ask_for_leader(
-        self, client: DispatcherClient, address: str
-    ) -> LeaderRedirect | None:
+    async def _ask_for_leader(self, client: Link, address: str) -> LeaderRedirect | None:
         """Ask the manager at this address for the current leader; None if it does not respond."""
         request = replace(await self._env.build_request(self._session_id), is_probe=True)
         try:
-            message = await _read_first(client.session(request), _LEADER_CHECK_TIMEOUT_S)
+            message = await _read_first(watch_session(client, request), _LEADER_CHECK_TIMEOUT_S)
         except SkepError:
             return None
         # Leaders from older releases do not support probes, and respond with a session.
@@ -535,9 +536,9 @@ def _classify_failure(error: SkepError) -> RegistrationFailure:
 
 
 async def _read_first(messages: _Messages, timeout_s: float) -> SessionMessage | LeaderRedirect:
-    """Return a session's first message. Errors: SessionClosed on timeout, or any RPC error."""
+    """Return a session's first message. Errors: StreamClosed on timeout, or any RPC error."""
     try:
         async with asyncio.timeout(timeout_s):
             return await anext(messages)
     except (TimeoutError, StopAsyncIteration) as error:
-        raise SessionClosed from error
+        raise StreamClosed from error

@@ -9,33 +9,32 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from agent.core.manager_link import get_ping_interval_s
-from agent.ports.dispatcher import LeaderRedirect
+from agent.link.core.manager_link import get_ping_interval_s
+from agent.link.messages import LeaderRedirect
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 
 # The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2
-_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heartbeats:
     """Sends one session's heartbeats and pings.
 
-    send:                   sends a heartbeat with a timeout; returns the next heartbeat period.
+    send:                   sends a heartbeat; returns the next heartbeat period.
     before_send:            called with the delay in seconds until the next heartbeat.
-    ping:                   pings the leader with a timeout; None if the manager is local.
+    ping:                   pings the leader; None if the manager is local.
     wait_for_other_leader:  runs while a response is pending, and returns if another manager has
                             become the leader. Its argument is the expected response latency.
     """
 
     clock: Clock
     random: RandomSource
-    send: Callable[[float], Awaitable[float]]
+    send: Callable[[], Awaitable[float]]
     before_send: Callable[[float], None]
-    ping: Callable[[float], Awaitable[None]] | None
+    ping: Callable[[], Awaitable[None]] | None
     get_reconnect_window_s: Callable[[], float]
     wait_for_other_leader: Callable[[float], Awaitable[LeaderRedirect]]
 
@@ -51,7 +50,7 @@ class Heartbeats:
                 return redirect
             sent_s = self.clock.now_s()
             outcome: float | LeaderRedirect = await wait_first(
-                self.send(_TIMEOUT_S), self.wait_for_other_leader(latency_s)
+                self.send(), self.wait_for_other_leader(latency_s)
             )
             if isinstance(outcome, LeaderRedirect):
                 return outcome
@@ -66,7 +65,7 @@ class Heartbeats:
             if self.clock.now_s() >= end_s:
                 return None
             outcome: LeaderRedirect | None = await wait_first(
-                self.ping(_TIMEOUT_S), self.wait_for_other_leader(latency_s)
+                self.ping(), self.wait_for_other_leader(latency_s)
             )
             if outcome is not None:
                 return outcome

@@ -1,26 +1,43 @@
-"""Wiring of a node's cluster volumes."""
+"""Register the node's cluster volumes."""
 
 from __future__ import annotations
 
 import asyncio
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
+from agent.feature import DaemonContext, NodeContext, NodeFeature
+from agent.hooks import Hooks
 from agent.volumes import node_volumes, plugins
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.record import ContainerRecord
 from engine.wiring import Engine
 from skep.api.errors import SkepError
 from skep.api.types.cluster_volumes import NODE_CAPABILITY
-from skep.process.clock import Clock
+from skep.api.types.nodes import NodeDescription
 
 log = structlog.get_logger(__name__)
 
 
-def create_volumes(engine: Engine, clock: Clock) -> NodeVolumes:
-    """Create the component that mounts cluster volumes on a swarm node."""
+def build_hooks(volumes: NodeVolumes) -> Hooks:
+    """Return the hooks that mount the volumes that the managers publish to this node."""
+
+    async def describe(description: NodeDescription) -> NodeDescription:
+        return replace(description, CSIInfo=await volumes.describe())
+
+    return Hooks(
+        loops={"volume mounts": volumes.run},
+        session_loops=lambda link: {"cluster volumes": partial(volumes.use_session, link)},
+        describe=describe,
+    )
+
+
+def _create(context: NodeContext) -> Hooks:
+    engine, clock = context.engine, context.clock
     has_records = _get_records_dir(engine).exists()
     volumes = NodeVolumes(
         _create_plugins(engine),
@@ -34,11 +51,11 @@ def create_volumes(engine: Engine, clock: Clock) -> NodeVolumes:
             node_volumes.check_start(engine.containers.store, authorized_tasks, record)
 
     engine.containers.start_checks["cluster volumes"] = check_start
-    return volumes
+    return build_hooks(context.add(volumes))
 
 
-async def unmount_volumes(engine: Engine) -> None:
-    """Unmount all cluster volumes of a node that leaves its swarm; failures are only logged."""
+async def _leave(context: DaemonContext, _node_id: str) -> None:
+    engine = context.engine
     if not _list_csi_plugins(engine):
         return
     node_plugins = _create_plugins(engine)
@@ -64,3 +81,6 @@ def _list_csi_plugins(engine: Engine) -> list[str]:
 
 def _get_records_dir(engine: Engine) -> Path:
     return engine.containers.settings.current.data_root / "cluster-volumes"
+
+
+FEATURE: Final = NodeFeature(_create, _leave)

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Mapping
 
 import msgspec
 
 from agent.core.assignments import Assignment, AssignmentKey, AssignmentsMessage
+from protos.call import wrap_value
 from protos.skep.v1 import dispatcher_pb2 as wire
 from skep.api.errors import Unsupported
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.tasks import TaskStatus
 from skep.api.wire_version import VERSION
 
 _KINDS: dict[int, type[Assignment]] = {
@@ -21,12 +23,15 @@ _KINDS: dict[int, type[Assignment]] = {
 }
 
 
-def to_wire(value: Any) -> wire.ApiValue:
-    """Encode an API object as an `ApiValue` message.
-
-    Managers of any version accept the message, because older versions ignore unknown fields.
-    """
-    return wire.ApiValue(version=1, msgpack=msgspec.msgpack.encode(value))
+def statuses_to_wire(
+    session_id: str, statuses: Mapping[str, TaskStatus]
+) -> wire.UpdateTaskStatusRequest:
+    """Encode task statuses, given by task id."""
+    updates = [
+        wire.TaskStatusUpdate(task_id=task_id, status=wrap_value(status))
+        for task_id, status in statuses.items()
+    ]
+    return wire.UpdateTaskStatusRequest(session_id=session_id, updates=updates)
 
 
 def assignments_from_wire(message: wire.AssignmentsMessage) -> AssignmentsMessage:

@@ -1,0 +1,1 @@
+"""Applies the cluster's trust policy and compatibility level to the engine."""

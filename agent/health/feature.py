@@ -1,0 +1,68 @@
+"""Register the health monitor, to which later features add their sources."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from agent.adapters.host_firewall import check_host_firewall
+from agent.feature import NodeContext, NodeFeature
+from agent.health.disks import DiskSpaceMonitor
+from agent.health.monitor import HealthMonitor
+from agent.health.ports import check_port_conflicts
+from agent.health.task_resources import TaskResourceMonitor
+from agent.health.tasks import check_paused_tasks
+from agent.hooks import HeartbeatHooks, Hooks
+from agent.link.messages import SessionMessage
+from agent.swarm.env import SwarmMembership
+from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
+from skep.process.clock import Clock
+
+
+def build_hooks(health: HealthMonitor, clock: Clock) -> Hooks:
+    """Return the hooks that run the checks, report the problems, and compare the clocks."""
+    sent_ns = 0
+
+    def note_send_time(_request: HeartbeatRequest) -> None:
+        nonlocal sent_ns
+        sent_ns = clock.now_ns()
+
+    def compare_clocks(response: HeartbeatResponse) -> None:
+        health.clock_offset.record(sent_ns, clock.now_ns(), response.time_ms * 1_000_000)
+
+    async def on_settings(message: SessionMessage) -> None:
+        health.jitter_s = message.reconnect_window_s
+
+    return Hooks(
+        loops={"health checks": health.repeat_checks},
+        session_loops=lambda link: {"health reports": partial(health.run, link)},
+        on_settings=on_settings,
+        heartbeat=HeartbeatHooks("clock check", fill=note_send_time, on_response=compare_clocks),
+    )
+
+
+def _create(context: NodeContext) -> Hooks:
+    engine, node, containers = context.engine, context.node, context.engine.containers
+    data_root, exec_root = (
+        containers.settings.current.data_root,
+        containers.settings.current.exec_root,
+    )
+    health = context.add(HealthMonitor(context.clock, context.random))
+    disks = context.add(
+        DiskSpaceMonitor(data_root, exec_root, lambda: node.status.is_manager, context.clock)
+    )
+    membership = context.get(SwarmMembership)
+    health.add_problem_source("the node", node.list_problems)
+    health.add_problem_source("the addresses", lambda: membership.address_problems)
+    health.add_problem_source("the host's network", engine.keeper.list_problems)
+    health.add_problem_source("the disks", disks.list_problems)
+    health.add_check("paused tasks", partial(check_paused_tasks, containers))
+    health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
+    health.add_check("the published ports", partial(check_port_conflicts, engine.overlay))
+    task_resources = TaskResourceMonitor(containers, data_root)
+    health.add_check("the tasks' volumes", task_resources.check)
+    health.list_task_problems = task_resources.list_problems
+    return build_hooks(health, context.clock).with_loops({"disk space": disks.run})
+
+
+FEATURE: Final = NodeFeature(_create)

@@ -1,0 +1,1 @@
+"""Reports the node's named volumes to the managers."""

@@ -1,0 +1,24 @@
+"""Register the reports of the node's named volumes."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from agent.data.inventory import list_volumes_with_writers
+from agent.feature import NodeContext, NodeFeature
+from agent.hooks import Hooks
+from agent.inventory.reporter import VolumeReporter
+
+
+def _create(context: NodeContext) -> Hooks:
+    containers = context.engine.containers
+    changed = containers.volumes.store.changed
+    containers.store.on_mounting_change = changed.notify
+    reporter = VolumeReporter(
+        partial(list_volumes_with_writers, containers), changed, context.clock
+    )
+    return Hooks(session_loops=lambda link: {"volume inventory": partial(reporter.run, link)})
+
+
+FEATURE: Final = NodeFeature(_create)

@@ -1,0 +1,104 @@
+"""Register the worker, which runs the node's tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from functools import cache, partial
+from typing import Final
+
+from agent.adapters.engine_executor import EngineExecutor
+from agent.adapters.engine_logs import EngineLogs
+from agent.adapters.limited_sockets import LimitedSockets
+from agent.adapters.task_database import TaskDatabase
+from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
+from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
+from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
+from agent.health.monitor import HealthMonitor
+from agent.health.tasks import check_disconnected_tasks
+from agent.hooks import Hooks
+from agent.images.cleanup.collector import ImageCollector
+from agent.images.pull import PeerPuller
+from agent.overlay.sync import OverlaySync
+from agent.plugins import controller as plugin_controller
+from agent.tasks.worker import TaskWorker, WorkerEnv
+from agent.volumes.node_volumes import NodeVolumes
+from engine.containers.env import ContainersEnv
+from engine.containers.remove import remove
+
+
+def build_hooks(worker: TaskWorker) -> Hooks:
+    """Return the hooks that apply assignments, run tasks and report their statuses."""
+    return Hooks(
+        vital_loop=worker.run,
+        vital_session_loop=worker.follow_assignments,
+        loops=worker.list_loops(),
+        session_loops=worker.list_session_loops,
+        get_error=lambda: worker.error_message,
+    )
+
+
+def _create(context: NodeContext) -> Hooks:
+    engine, containers, settings = (
+        context.engine,
+        context.engine.containers,
+        context.engine.containers.settings,
+    )
+    executor = EngineExecutor(
+        containers, engine.overlay.state, context.get(PeerPuller), context.get(ImageCollector)
+    )
+    get_plugin_tasks = cache(lambda: plugin_controller.PluginTasks(engine.plugins.load_env))
+    worker = TaskWorker(
+        WorkerEnv(
+            executor=executor,
+            files=create_task_files(containers),
+            credential_files=context.get(TmpfsCredentialFiles),
+            sockets=LimitedSockets(settings.current.exec_root / "sockets", context.app),
+            records=TaskDatabase(context.node.directory / "tasks.db"),
+            logs=EngineLogs(containers, context.app.state.kept_logs),
+            clock=context.clock,
+            random=context.random,
+            node=lambda: _get_node_info(context.node.node_id),
+            networks=context.get(OverlaySync),
+            get_compatibility_level=lambda: settings.compatibility_level,
+            volumes=context.get(NodeVolumes),
+            add_plugin_task=lambda task: get_plugin_tasks().add(task),
+            get_allowed_privileges=lambda: settings.current.allow_service_privileges,
+        )
+    )
+    context.add(worker.log_publisher)
+    health = context.get(HealthMonitor)
+    health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
+    check_networks = partial(
+        check_disconnected_tasks, worker.list_running_tasks, containers.store.all
+    )
+    health.add_check("the tasks' networks", check_networks)
+    return build_hooks(worker)
+
+
+async def _leave(context: DaemonContext, node_id: str) -> None:
+    """Remove the containers and files of a node's tasks, or of all tasks if `node_id` is ""."""
+    containers = context.engine.containers
+    async with asyncio.TaskGroup() as group:
+        for container in containers.store.all():
+            task_node_id = (container.config.Labels or {}).get(f"{LABEL_PREFIX}node.id")
+            if task_node_id is not None and node_id in ("", task_node_id):
+                removal = remove(containers, container.id, force=True, volumes=True)
+                group.create_task(log_failure(removal, container=container.id))
+    files = create_task_files(containers)
+    for task_id in await files.list_task_ids():
+        await log_failure(files.remove(task_id), task=task_id)
+
+
+def create_task_files(containers: ContainersEnv) -> TmpfsTaskFiles:
+    """Return the store of the tasks' secrets and configs."""
+    settings = containers.settings.current
+    return TmpfsTaskFiles(settings.exec_root / "tasks", settings.id_maps)
+
+
+def _get_node_info(node_id: str) -> TemplateNodeInfo:
+    uname = os.uname()
+    return TemplateNodeInfo(node_id, uname.nodename, "linux", uname.machine)
+
+
+FEATURE: Final = NodeFeature(_create, _leave)
