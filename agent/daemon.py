@@ -23,7 +23,6 @@ from agent.access.audit_states import describe_object
 from agent.access.replica import AccessReplica
 from agent.access.targets import find_owner
 from agent.api_port.listener import PortListener
-from agent.core.swarm_status import ManagerPhase
 from agent.kept_logs.keeper import TaskLogKeeper
 from agent.startup.config import DaemonConfig, apply_reload
 from agent.startup.origin import write_origin
@@ -32,6 +31,7 @@ from agent.startup.remapping import apply_userns_remap
 from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.systemd import notify, notify_reloading, should_stop_containers
 from agent.swarm.address_watcher import watch_addresses
+from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.resume import resume
 from engine.containers.restore import wait_for_autostart
 from engine.containers.scope_bridges import assign_bridges

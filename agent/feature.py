@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 import structlog
@@ -12,6 +12,7 @@ from agent.swarm.node import SwarmNode
 from engine.wiring import Engine
 from skep.api.errors import NotFound, SkepError
 from skep.api.http.app import Api
+from skep.api.http.routing import Router
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 from skep.process.components import Components
@@ -51,12 +52,14 @@ class NodeFeature:
     """A feature of swarm nodes.
 
     create:  chooses the feature's adapters for a new node, and returns its hooks.
+    routers: are served on every daemon, also outside a swarm.
     leave:   removes the feature's state from the machine. It is given the id of the node that has
              stopped, or "" if that is unknown. Features leave in the reverse order of their list.
     """
 
     create: Callable[[NodeContext], Hooks]
     leave: Callable[[DaemonContext, str], Awaitable[None]] = _leave_nothing
+    routers: Sequence[Router] = ()
 
 
 async def log_failure(removal: Awaitable[object], **fields: str) -> None:

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from agent.adapters.ca_client import GrpcCaClient
-from agent.adapters.certificate_files import DiskCertificates
-from agent.core.node_state import SavedNodeState
 from agent.feature import DaemonContext, NodeContext
 from agent.features import FEATURES
 from agent.link.grpc_connection import GrpcConnector
 from agent.link.relay_client import GrpcRelays
-from agent.ports.manager import LocalManagerClient, ManagerLauncher
-from agent.ports.node_file import NodeFile
+from agent.swarm.adapters.ca_client import GrpcCaClient
+from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
+from agent.swarm.core.node_state import SavedNodeState
 from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
+from agent.swarm.ports.manager import LocalManagerClient, ManagerLauncher
+from agent.swarm.ports.node_file import NodeFile
 from agent.swarm.unlock import fetch_unlock_key
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription

@@ -13,9 +13,17 @@ from starlette.requests import Request
 
 from agent import node_wiring
 from agent.access.replica import AccessReplica
-from agent.adapters import ca_client
-from agent.adapters.host_firewall import find_blocking_chain
-from agent.adapters.interfaces import (
+from agent.api_port.port import ApiPort, ApiPortEnv
+from agent.api_port.saved import FILE_NAME as API_PORT_FILE
+from agent.data.sizes import VolumeMeter
+from agent.diagnostics import routes as diagnostics_routes
+from agent.diagnostics.report import DiagnosticsEnv
+from agent.feature import DaemonContext
+from agent.features import FEATURES
+from agent.health.disks import read_space
+from agent.host.core.addresses import HostInterfaces
+from agent.host.firewall import find_blocking_chain
+from agent.host.interfaces import (
     find_connected_source,
     find_source_address,
     list_addresses,
@@ -23,44 +31,32 @@ from agent.adapters.interfaces import (
     list_link_names,
     read_host_networks,
 )
-from agent.adapters.manager_http import ManagerHttp
-from agent.adapters.manager_process import SubprocessLauncher
-from agent.adapters.node_file import DiskNodeFile
-from agent.api_port import routes as api_port_routes
-from agent.api_port.port import ApiPort, ApiPortEnv
-from agent.api_port.saved import FILE_NAME as API_PORT_FILE
-from agent.core.addresses import HostInterfaces
-from agent.core.description import build_node_description
-from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import is_control_available
-from agent.data import routes as data_routes
-from agent.data.sizes import VolumeMeter
-from agent.diagnostics import routes as diagnostics_routes
-from agent.diagnostics.report import DiagnosticsEnv
-from agent.feature import DaemonContext
-from agent.health.disks import read_space
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
-from agent.kept_logs import routes as kept_log_routes
 from agent.kept_logs.keeper import TaskLogKeeper
 from agent.kept_logs.operations import KeptLogsEnv
+from agent.metrics.app import NodeMetricsApp
+from agent.networks import routes as network_routes
+from agent.networks.operations import NodeNetworksEnv
 from agent.overlay.sync import OverlaySync
-from agent.routes import cluster_restore, cluster_volumes
-from agent.routes import images as image_routes
-from agent.routes import networks as network_routes
+from agent.proxy.manager_proxy import ManagerProxy, ManagerProxyEnv
+from agent.proxy.task_proxy import TaskProxy
 from agent.routes import node as node_routes
 from agent.routes import openapi as openapi_routes
-from agent.routes import swarm as swarm_routes
-from agent.routes import volumes as volume_routes
-from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
-from agent.routes.metrics import NodeMetricsApp
-from agent.routes.task_proxy import TaskProxy
 from agent.startup.config import DaemonConfig
+from agent.swarm import routes as swarm_routes
+from agent.swarm.adapters import ca_client
+from agent.swarm.adapters.manager_http import ManagerHttp
+from agent.swarm.adapters.manager_process import SubprocessLauncher
+from agent.swarm.adapters.node_file import DiskNodeFile
+from agent.swarm.core.description import build_node_description
+from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.swarm_status import is_control_available
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
-from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.node import SwarmNode
 from agent.swarm.role_change import wait_for_role_change
+from agent.volumes import cluster_volumes
 from engine.images import distribution
 from engine.ports.cluster import NoCluster
 from engine.ports.records import Records
@@ -86,18 +82,13 @@ from skep.registry.credentials import parse_credentials
 _LOOP_BACKOFF = Backoff(initial_s=0.2, max_s=20.0)
 
 ROUTERS = (
-    api_port_routes.router,
     auth_routes.router,
-    cluster_restore.router,
-    data_routes.router,
     diagnostics_routes.router,
-    image_routes.router,
-    kept_log_routes.router,
     node_routes.router,
     network_routes.router,
     openapi_routes.router,
     swarm_routes.router,
-    volume_routes.router,
+    *(router for feature in FEATURES for router in feature.routers),
 )
 
 

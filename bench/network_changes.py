@@ -19,7 +19,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agent.adapters.engine_overlay import EngineOverlay
+from agent.overlay.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
 from bench.store import Cluster, Report
 from engine.ports.overlay import NftTransaction

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from agent.api_port import routes
 from agent.api_port.port import ApiPort
 from agent.feature import DaemonContext, NodeContext, NodeFeature
 from agent.health.monitor import HealthMonitor
@@ -34,4 +35,4 @@ async def _leave(context: DaemonContext, _node_id: str) -> None:
     context.get(ApiPort).set_order(None)
 
 
-FEATURE: Final = NodeFeature(_create, _leave)
+FEATURE: Final = NodeFeature(_create, _leave, routers=(routes.router,))

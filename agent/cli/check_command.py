@@ -10,7 +10,7 @@ import sys
 from importlib.metadata import distributions
 from pathlib import Path
 
-from agent.core.requirements import (
+from agent.startup.core.requirements import (
     HAPROXY,
     KERNEL_FEATURES,
     PROGRAMS,

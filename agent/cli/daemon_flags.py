@@ -10,7 +10,7 @@ from typing import Any
 from msgspec.inspect import BoolType, IntType, StructType, UnionType, type_info
 
 from agent.cli.daemon_help import HELP
-from agent.core.docker_keys import UNSUPPORTED_KEYS
+from agent.startup.core.docker_keys import UNSUPPORTED_KEYS
 from agent.startup.options import DaemonOptions
 
 # Maps each list or map key to the repeatable flag that adds an element, and the flag's metavar.

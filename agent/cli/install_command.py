@@ -9,9 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from agent.cli.user_input import confirm
-from agent.core.daemon_json import decode
-from agent.core.installation import (
+from agent.cli.core.installation import (
     CONFIG_PATH,
     DOCKER_CONFIG_PATH,
     DOCKER_CONTAINERS_PATH,
@@ -32,7 +30,9 @@ from agent.core.installation import (
     plan_restore_docker,
     render_unit,
 )
+from agent.cli.user_input import confirm
 from agent.startup.config import read_config
+from agent.startup.core.daemon_json import decode
 from skep.api.data_root import JSON_LOGS_MARKER
 from skep.api.errors import InvalidArgument
 from skep.client.command import Command

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from agent.cli.user_input import confirm, parse_socket_path
-from agent.core.migration.inventory import Json, get_name, get_restart_policy, is_running
-from agent.core.migration.plan import KINDS, MigrationPlan, plan_migration
-from agent.core.migration.requests import keeps_subnets
+from agent.migration.core.inventory import Json, get_name, get_restart_policy, is_running
+from agent.migration.core.plan import KINDS, MigrationPlan, plan_migration
+from agent.migration.core.requests import keeps_subnets
 from agent.migration.daemon import DaemonClient
 from agent.migration.env import MigrationEnv, ProgressPrinter
 from agent.migration.journal_file import open_journal

@@ -10,12 +10,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.cli.user_input import confirm
-from agent.core.root_claim import DATA_ROOT_MARKER, LOCK_FILE
 from agent.own_program import build_command
 from agent.rootless.config import ConfigSource, locate_config, read_rootless_config
 from agent.rootless.core.options import HEADER, UNIT_NAME, render_user_unit
 from agent.rootless.host import ROOTLESSKIT, check_host, reject_root, try_command
 from agent.rootless.supervisor import lock_instance
+from agent.startup.core.root_claim import DATA_ROOT_MARKER, LOCK_FILE
 from skep.api.errors import Conflict, Internal, InvalidArgument, SkepError, Unsupported
 from skep.client.command import Command
 

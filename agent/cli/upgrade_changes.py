@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from agent.core.upgrade import UpgradeFinding
+from agent.cli.core.upgrade import UpgradeFinding
 from manager.orchestrator.core.overlap import explain_stop_first
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api import behavior_changes as changes

@@ -18,17 +18,7 @@ from typing import Any
 
 from sqlalchemy.exc import SQLAlchemyError
 
-from agent.cli.take_over import is_listening
-from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
-from agent.cli.upgrade_start import (
-    INSTALLED_SOURCE_DIR,
-    CommandLine,
-    check_daemon_startup,
-    check_tcp_clients,
-    read_daemon_command_line,
-)
-from agent.cli.user_input import add_host_flag, parse_socket_path
-from agent.core.upgrade import (
+from agent.cli.core.upgrade import (
     ClusterUpgradeInfo,
     ManagerVersion,
     NodeUpgradeInfo,
@@ -39,6 +29,16 @@ from agent.core.upgrade import (
     check_unavailable_manager,
     max_schema_of_release,
 )
+from agent.cli.take_over import is_listening
+from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
+from agent.cli.upgrade_start import (
+    INSTALLED_SOURCE_DIR,
+    CommandLine,
+    check_daemon_startup,
+    check_tcp_clients,
+    read_daemon_command_line,
+)
+from agent.cli.user_input import add_host_flag, parse_socket_path
 from agent.startup.origin import read_origin
 from engine.settings import Settings
 from skep.api.compatibility import (

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from agent.cli import daemon_command
+from agent.cli.core.upgrade import UpgradeFinding, check_tls
 from agent.cli.daemon_flags import flags_to_config
 from agent.cli.take_over import get_listener_pid
-from agent.core.root_claim import LOCK_FILE
-from agent.core.upgrade import UpgradeFinding, check_tls
 from agent.startup.config import DEFAULT_FILE, read_config, read_file
+from agent.startup.core.root_claim import LOCK_FILE
 from skep.api.errors import SkepError
 from skep.api.http.listeners import UnixAddress
 

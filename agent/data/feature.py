@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from agent.data import routes
+from agent.data.cluster import routes as cluster_routes
 from agent.data.copy.core.rsync import SILENCE_TIMEOUT_S
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
@@ -31,4 +33,4 @@ def _create(context: NodeContext) -> Hooks:
     return Hooks(loops={"backup recovery": recover})
 
 
-FEATURE: Final = NodeFeature(_create)
+FEATURE: Final = NodeFeature(_create, routers=(routes.router, cluster_routes.router))

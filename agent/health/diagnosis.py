@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from agent.core.addresses import split_host_port
-from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.health.monitor import HealthMonitor
+from agent.host.core.addresses import split_host_port
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.node import SwarmNode
 from skep.api.errors import SkepError, Unavailable
 from skep.api.path_remedies import REASON_BY_FAULT, describe_remedy

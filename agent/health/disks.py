@@ -13,7 +13,7 @@ from typing import Final, Never
 
 import structlog
 
-from agent.core.disk_space import (
+from agent.host.core.disk_space import (
     Consumer,
     DiskPurpose,
     DiskSpace,

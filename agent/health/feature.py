@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from agent.adapters.host_firewall import check_host_firewall
 from agent.feature import NodeContext, NodeFeature
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
@@ -13,6 +12,7 @@ from agent.health.ports import check_port_conflicts
 from agent.health.task_resources import TaskResourceMonitor
 from agent.health.tasks import check_paused_tasks
 from agent.hooks import HeartbeatHooks, Hooks
+from agent.host.firewall import check_host_firewall
 from agent.link.messages import SessionMessage
 from agent.swarm.env import SwarmMembership
 from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse

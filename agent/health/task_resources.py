@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from agent.core.disk_space import DiskSpace, SpaceLevel, classify_space
-from agent.core.task_to_container import LABEL_PREFIX
+from agent.executor.core.task_to_container import LABEL_PREFIX
 from agent.health.disks import read_space
+from agent.host.core.disk_space import DiskSpace, SpaceLevel, classify_space
 from engine.adapters.openat2 import open_in_root
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final, Never
 
-from agent.core.assignments import RunningTask
-from agent.core.task_to_container import is_predefined
+from agent.executor.core.assignments import RunningTask
+from agent.executor.core.task_to_container import is_predefined
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.core.addresses import split_host_port
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
 from agent.hooks import Hooks
+from agent.host.core.addresses import split_host_port
+from agent.images.cleanup import routes
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.sharing import ImageSharing
 from agent.images.tracker_client import TrackerClient
@@ -38,4 +39,4 @@ async def _leave(context: DaemonContext, _node_id: str) -> None:
     await log_failure(stop_keeping(context.engine.containers.images))
 
 
-FEATURE: Final = NodeFeature(_create, _leave)
+FEATURE: Final = NodeFeature(_create, _leave, routers=(routes.router,))

@@ -14,7 +14,7 @@ from agent.images.sources import UnreachablePeers
 from agent.images.tracker_client import TrackerClient
 from agent.link.link import Link
 from agent.peers.server import IMAGES_SERVICE, PeerServer
-from agent.ports.certificates import Certificates
+from agent.swarm.ports.certificates import Certificates
 from engine.access.tasks import select_task_images
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv

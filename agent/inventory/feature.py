@@ -1,4 +1,4 @@
-"""Register the reports of the node's named volumes."""
+"""Register the reports and the routes of the node's named volumes."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 from agent.data.inventory import list_volumes_with_writers
 from agent.feature import NodeContext, NodeFeature
 from agent.hooks import Hooks
+from agent.inventory import routes
 from agent.inventory.reporter import VolumeReporter
 
 
@@ -21,4 +22,4 @@ def _create(context: NodeContext) -> Hooks:
     return Hooks(session_loops=lambda link: {"volume inventory": partial(reporter.run, link)})
 
 
-FEATURE: Final = NodeFeature(_create)
+FEATURE: Final = NodeFeature(_create, routers=(routes.router,))

@@ -1,4 +1,4 @@
-"""Register the removal of kept logs when the node leaves. The daemon applies their limits."""
+"""Register the routes of kept logs, and their removal when the node leaves its swarm."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import Final
 
 from agent.feature import DaemonContext, NodeFeature
 from agent.hooks import Hooks
+from agent.kept_logs import routes
 from agent.kept_logs.keeper import TaskLogKeeper
 
 
@@ -13,4 +14,4 @@ async def _leave(context: DaemonContext, _node_id: str) -> None:
     await context.get(TaskLogKeeper).clear()
 
 
-FEATURE: Final = NodeFeature(lambda _context: Hooks(), _leave)
+FEATURE: Final = NodeFeature(lambda _context: Hooks(), _leave, routers=(routes.router,))

@@ -10,7 +10,7 @@ from typing import Final, Never
 import structlog
 from msgspec.structs import replace
 
-from agent.core.task_to_container import LABEL_PREFIX
+from agent.executor.core.task_to_container import LABEL_PREFIX
 from agent.health.disks import read_space
 from agent.kept_logs.core.retention import (
     choose_cuts,

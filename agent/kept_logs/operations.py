@@ -14,11 +14,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from agent.executor.interface import ContainerLogChunk
 from agent.kept_logs.core.task_log import TaskLog, is_selected
 from agent.kept_logs.keeper import TaskLogKeeper, describe_log
 from agent.kept_logs.reader import LogReader
 from agent.kept_logs.store import list_log_files
-from agent.ports.executor import ContainerLogChunk
 from engine.containers.record import ContainerRecord
 from skep.api.errors import Internal
 from skep.api.types.kept_logs import KeptLog, KeptLogSelector, KeptLogSummary

@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 import structlog
 from msgspec.structs import replace
 
-from agent.core.task_to_container import LABEL_PREFIX
+from agent.executor.core.task_to_container import LABEL_PREFIX
+from agent.executor.interface import ContainerLogChunk
 from agent.kept_logs.core.task_log import TaskLog
-from agent.ports.executor import ContainerLogChunk
 from engine.adapters.logs.log_segments import Segment
 from engine.core.logs.line_filter import LineFilter, PositionTracker, TailFinder
 from engine.core.logs.log_renderer import PREFIX_BYTES, record_timestamp

@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import structlog
 
-from agent.core.addresses import split_host_port
+from agent.host.core.addresses import split_host_port
 from agent.link.connection import RelayRoute, Relays
 from skep.api.errors import SkepError, Unavailable, Unsupported
 from skep.api.types.node_health import NodeProblem

@@ -25,7 +25,7 @@ from typing import Any, Never
 import structlog
 from msgspec.structs import replace
 
-from agent.core.host_networks import has_network_change
+from agent.host.core.host_networks import has_network_change
 from agent.link.connection import Connector
 from agent.link.core.manager_link import (
     LeaderLink,

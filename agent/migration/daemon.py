@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from agent.core.migration.inventory import Inventory, Json, get_userns_mapping
+from agent.migration.core.inventory import Inventory, Json, get_userns_mapping
 from skep.api.errors import SkepError
 from skep.client.connection.api_client import ErrorResponse, connect_socket
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from agent.core.migration.journal import MigrationJournal, Switchover
+from agent.migration.core.journal import MigrationJournal, Switchover
 from skep.api.errors import Conflict, InvalidArgument
 from skep.process.atomic_files import replace_file
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from agent.core.migration.inventory import Inventory, get_name, get_volume_names
-from agent.core.migration.plan import MigrationPlan
-from agent.core.migration.requests import build_network_request
+from agent.migration.core.inventory import Inventory, get_name, get_volume_names
+from agent.migration.core.plan import MigrationPlan
+from agent.migration.core.requests import build_network_request
 from agent.migration.env import MigrationEnv
 from agent.migration.switch import finish_switchover, switch_over
 from agent.migration.transfer import copy_images, copy_volume, group_by_base_layer

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import msgspec
 
-from agent.core.migration.inventory import PREDEFINED_NETWORKS, Json
-from agent.core.migration.stack_file import build_stack, render_stack
-from agent.core.migration.stack_losses import list_unexported_settings
-from agent.core.migration.swarm import (
+from agent.migration.core.inventory import PREDEFINED_NETWORKS, Json
+from agent.migration.core.stack_file import build_stack, render_stack
+from agent.migration.core.stack_losses import list_unexported_settings
+from agent.migration.core.swarm import (
     MissingObject,
     SavedSwarm,
     build_node_spec,

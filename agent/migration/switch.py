@@ -15,10 +15,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from msgspec.structs import replace
 
-from agent.core.migration.groups import ContainerGroup
-from agent.core.migration.inventory import Inventory, Json, get_name, get_restart_policy, is_running
-from agent.core.migration.journal import MovedContainer, Switchover
-from agent.core.migration.requests import (
+from agent.migration.core.groups import ContainerGroup
+from agent.migration.core.inventory import Inventory, Json, get_name, get_restart_policy, is_running
+from agent.migration.core.journal import MovedContainer, Switchover
+from agent.migration.core.requests import (
     build_container_request,
     select_changed_paths,
     select_deleted_paths,

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from agent.core.migration.inventory import Inventory, Json, get_name, is_managed_volume
-from agent.core.migration.journal import get_last_start_time
-from agent.core.migration.plan import ImageTransfer
-from agent.core.migration.requests import build_volume_request
+from agent.migration.core.inventory import Inventory, Json, get_name, is_managed_volume
+from agent.migration.core.journal import get_last_start_time
+from agent.migration.core.plan import ImageTransfer
+from agent.migration.core.requests import build_volume_request
 from agent.migration.daemon import DaemonClient, DaemonError, with_query
 from agent.migration.env import MigrationEnv
 from skep.api.errors import Conflict, Internal

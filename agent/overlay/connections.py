@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.ports.overlay import OverlayDataPlane
+from agent.overlay.data_plane import OverlayDataPlane
 from protos.connections import to_wire
 from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
 from skep.api.types.connections import ConnectionCounts

@@ -6,15 +6,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from agent.adapters.engine_overlay import EngineOverlay, ManagerAttachments
-from agent.adapters.interfaces import list_interfaces
-from agent.adapters.overlay_journal import OverlayJournal
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
 from agent.hooks import HeartbeatHooks, Hooks
+from agent.host.interfaces import list_interfaces
 from agent.link.messages import SessionMessage
 from agent.overlay.bridge_subnets import BridgeSubnets
+from agent.overlay.engine_overlay import EngineOverlay, ManagerAttachments
 from agent.overlay.gateway import check_gateway
+from agent.overlay.journal import OverlayJournal
 from agent.overlay.mtu import MtuTracker
 from agent.overlay.sync import OverlaySync
 from agent.wireguard.sync import WireGuardSync

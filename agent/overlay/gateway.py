@@ -14,7 +14,7 @@ import structlog
 
 from agent.health.diagnosis import NoAnswer, raise_after
 from agent.link.link import Link
-from agent.ports.overlay import OverlayDataPlane
+from agent.overlay.data_plane import OverlayDataPlane
 from protos import calls
 from protos.overlay import report_to_wire
 from protos.skep.v1.overlay_pb2 import ConfirmRequest, ReportRequest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, AsyncIterator
 
-from agent.core.overlay_updates import merge_updates
+from agent.overlay.core.updates import merge_updates
 from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from skep.api.types.overlay import OverlayUpdate

@@ -16,8 +16,8 @@ from typing import Final, Never
 import structlog
 from msgspec.structs import replace
 
-from agent.core.addresses import Interface
-from agent.ports.wireguard import WireGuardDevice
+from agent.host.core.addresses import Interface
+from agent.wireguard.device import WireGuardDevice
 from engine.core.overlay.addressing import TunnelAddressing
 from engine.core.overlay.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.networks.record import NetworkRecord

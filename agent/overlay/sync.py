@@ -18,13 +18,13 @@ from itertools import cycle
 import structlog
 from msgspec.structs import replace
 
-from agent.core.overlay_state import add_certificates
-from agent.core.overlay_updates import UpdateFailures
 from agent.link.link import Link
 from agent.overlay.connections import ConnectionCounter
+from agent.overlay.core.state import add_certificates
+from agent.overlay.core.updates import UpdateFailures
+from agent.overlay.data_plane import OverlayDataPlane, SavedOverlays
 from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
 from agent.overlay.inbox import UpdateInbox, reassemble_updates
-from agent.ports.overlay import OverlayDataPlane, SavedOverlays
 from protos import calls
 from protos.overlay import attachment_from_wire
 from protos.skep.v1 import overlay_pb2 as wire

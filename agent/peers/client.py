@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from agent.core.addresses import join_host_port
+from agent.host.core.addresses import join_host_port
 from skep.api.errors import Unavailable
 from skep.api.types.wireguard import is_wireguard_address
 from skep.pki.channels import Credentials

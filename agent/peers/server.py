@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from agent.peers.listeners import PeerListeners
 from agent.peers.wire import decode_message, read_frame
-from agent.ports.certificates import Certificates
+from agent.swarm.ports.certificates import Certificates
 from engine.core.overlay.addressing import TunnelAddressing
 from skep.api.errors import SkepError
 from skep.api.types.cluster_images import PeerEndpoint

@@ -12,7 +12,6 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from agent.core import requirements
 from agent.rootless.core.prerequisites import (
     APPARMOR_SYSCTL,
     PROGRAMS,
@@ -22,6 +21,7 @@ from agent.rootless.core.prerequisites import (
     explain_namespace_failure,
     list_problems,
 )
+from agent.startup.core import requirements
 from agent.startup.programs import detect_programs
 from agent.startup.remapping import find_free_range, parse_subordinate_ids
 from engine.adapters.network.sysctl import read_sysctl

@@ -1,1 +1,1 @@
-"""HTTP routes that the agent adds to the engine's: swarm, networks, metrics, manager proxy."""
+"""The node's routes that span several features: its health, audit log, level and OpenAPI."""

@@ -9,12 +9,12 @@ from typing import Annotated
 from starlette.requests import Request
 
 from agent.access.audit import NodeAudit
-from agent.core.swarm_status import ManagerPhase
 from agent.health.diagnosis import describe_stopped_manager, diagnose_node, raise_after
-from agent.ports.manager import ManagerRequest, fetch
+from agent.networks.operations import NodeNetworksEnv
 from agent.startup.origin import set_node_level
+from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.env import SwarmEnv
-from agent.swarm.networks import NodeNetworksEnv
+from agent.swarm.ports.manager import ManagerRequest, fetch
 from skep.api.audit.recorder import SEARCH_PARAMETERS
 from skep.api.compatibility import Compatibility, limit_level_for_client
 from skep.api.errors import Conflict, SkepError

@@ -10,9 +10,9 @@ from typing import Any
 
 import structlog
 
-from agent.core.task_files import TaskFileMount
-from agent.core.task_to_container import TemplateNodeInfo, build_template_context
-from agent.ports.task_storage import CredentialFiles
+from agent.executor.core.task_files import TaskFileMount
+from agent.executor.core.task_to_container import TemplateNodeInfo, build_template_context
+from agent.executor.task_storage import CredentialFiles
 from agent.secrets.env import IDENTITY_SUFFIX, LEASES_SUFFIX, CredentialsEnv
 from agent.secrets.identity_token import TokenFile, TokenIssuer
 from agent.secrets.leases import delivery

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from agent.ports.task_storage import CredentialFiles
+from agent.executor.task_storage import CredentialFiles
 from skep.api.errors import SkepError
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.adapters.task_tmpfs import TmpfsCredentialFiles
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.hooks import Hooks
 from agent.secrets.credentials import remove_credentials
+from agent.secrets.task_tmpfs import TmpfsCredentialFiles
 
 
 def _create(context: NodeContext) -> Hooks:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from agent.core.assignments import Assignments
-from agent.core.task_files import TaskFile, build_task_files
-from agent.core.task_to_container import TemplateNodeInfo
+from agent.executor.core.assignments import Assignments
+from agent.executor.core.task_files import TaskFile, build_task_files
+from agent.executor.core.task_to_container import TemplateNodeInfo
 from agent.secrets.credentials import TaskCredentials
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.assignments import AssignedTask

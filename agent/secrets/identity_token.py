@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.core.task_files import TaskFileMount
+from agent.executor.core.task_files import TaskFileMount
 from agent.link.link import Link
 from agent.secrets.env import IDENTITY_SUFFIX, CredentialsEnv, IdentityToken
 from agent.secrets.notices import TEMPORARY_ERRORS, TaskNotices

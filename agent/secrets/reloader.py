@@ -13,10 +13,10 @@ from typing import TypeAlias
 
 import structlog
 
-from agent.core.task_files import TaskFile
-from agent.core.task_to_container import task_name
-from agent.ports.executor import Executor
-from agent.ports.task_storage import TaskFiles
+from agent.executor.core.task_files import TaskFile
+from agent.executor.core.task_to_container import task_name
+from agent.executor.interface import Executor
+from agent.executor.task_storage import TaskFiles
 from skep.api.errors import NoSuchContainer, SkepError
 from skep.api.labels.change_mode import get_change_signal
 from skep.api.types.assignments import AssignedTask

@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 from msgspec import UNSET
 
-from agent.core.daemon_json import decode, describe_type_error
-from agent.core.docker_keys import filter_unsupported
+from agent.startup.core.daemon_json import decode, describe_type_error
+from agent.startup.core.docker_keys import filter_unsupported
 from agent.startup.engine_settings import (
     InvalidConfiguration,
     build_settings,

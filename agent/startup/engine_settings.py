@@ -13,8 +13,8 @@ from typing import Any
 
 from msgspec import UNSET
 
-from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import to_builder_settings
+from agent.startup.core.generic_resources import parse_generic_resources
 from agent.startup.image_gc_options import to_image_gc_settings
 from agent.startup.kept_log_options import to_kept_log_settings
 from agent.startup.options import DaemonOptions

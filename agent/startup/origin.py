@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 import structlog
 
-from agent.core.root_claim import REMAPPED_ROOT_NAME
+from agent.startup.core.root_claim import REMAPPED_ROOT_NAME
 from engine.settings import LiveSettings, Settings
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import Internal

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.core.root_claim import (
+from agent.startup.core.root_claim import (
     DATA_ROOT_MARKER,
     EXEC_ROOT_MARKER,
     LOCK_FILE,

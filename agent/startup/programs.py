@@ -5,7 +5,7 @@ from __future__ import annotations
 import ctypes
 import shutil
 
-from agent.core.requirements import PROGRAMS
+from agent.startup.core.requirements import PROGRAMS
 
 
 def detect_programs() -> set[str]:

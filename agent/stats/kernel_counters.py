@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from agent.core.task_to_container import LABEL_PREFIX
+from agent.executor.core.task_to_container import LABEL_PREFIX
 from agent.stats.core import usage
 from agent.stats.core.usage import CounterReading, TaskCounters, UsageCounters
 from engine.adapters.runtime.stats_files import parse_counter_paths

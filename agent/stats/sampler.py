@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import structlog
 from msgspec.structs import replace
 
-from agent.core.disk_space import DiskSpace
+from agent.host.core.disk_space import DiskSpace
 from agent.stats.core.usage import CounterReading, build_report
 from skep.api.errors import SkepError
 from skep.api.types.usage import UsageReport

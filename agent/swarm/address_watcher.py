@@ -10,7 +10,8 @@ from typing import Never
 
 import structlog
 
-from agent.core.address_change import (
+from agent.swarm.bootstrap import ResumeSwarm
+from agent.swarm.core.address_change import (
     MachineNetwork,
     describe_lost_address,
     describe_pending_restart,
@@ -18,9 +19,8 @@ from agent.core.address_change import (
     list_other_managers,
     replace_lost_addresses,
 )
-from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import ManagerPhase
-from agent.swarm.bootstrap import ResumeSwarm
+from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.env import SwarmEnv
 from agent.swarm.node import SwarmNode
 from agent.swarm.unlock import fetch_unlock_key

@@ -18,7 +18,7 @@ import structlog
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.ports.certificates import (
+from agent.swarm.ports.certificates import (
     CaClient,
     CertificateResponse,
     ManagerAddresses,

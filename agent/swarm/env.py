@@ -8,13 +8,13 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 
-from agent.core.addresses import HostInterfaces
-from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import SwarmStatus
-from agent.ports.certificates import SourceAddress
-from agent.ports.manager import LocalManagerClient, ManagerArguments
-from agent.ports.node_file import NodeFile
+from agent.host.core.addresses import HostInterfaces
+from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.swarm_status import SwarmStatus
 from agent.swarm.node import SwarmNode
+from agent.swarm.ports.certificates import SourceAddress
+from agent.swarm.ports.manager import LocalManagerClient, ManagerArguments
+from agent.swarm.ports.node_file import NodeFile
 from skep.api.errors import Internal
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 
 import msgspec
 
-from agent.ports.manager import LocalManagerClient, ManagerRequest, ResponseStream
+from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, ResponseStream
 from skep.api.errors import Internal
 
 # Called with type, action, id, attributes and owner.

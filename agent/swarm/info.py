@@ -8,10 +8,14 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from agent.core.addresses import split_host_port
-from agent.core.swarm_status import format_ping_header, get_local_node_state, is_control_available
-from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
+from agent.host.core.addresses import split_host_port
+from agent.swarm.core.swarm_status import (
+    format_ping_header,
+    get_local_node_state,
+    is_control_available,
+)
 from agent.swarm.env import SwarmMembership
+from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from skep.api.errors import SkepError
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE, PeerNode, SwarmInfo
 

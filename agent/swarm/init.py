@@ -7,11 +7,11 @@ import asyncio
 import msgspec
 from msgspec import Struct
 
-from agent.core.address_change import find_sources
-from agent.core.addresses import choose_addresses
-from agent.core.node_state import SavedNodeState, initial_state
-from agent.core.swarm_status import ManagerPhase
+from agent.host.core.addresses import choose_addresses
 from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
+from agent.swarm.core.address_change import find_sources
+from agent.swarm.core.node_state import SavedNodeState, initial_state
+from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
 from agent.swarm.node import SwarmNode

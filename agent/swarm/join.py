@@ -7,14 +7,14 @@ from collections.abc import Collection, Sequence
 
 import structlog
 
-from agent.core.address_change import find_sources
-from agent.core.addresses import choose_addresses, parse_remote_address, split_host_port
-from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
-from agent.ports.certificates import SourceAddress
-from agent.ports.manager import ManagerArguments
+from agent.host.core.addresses import choose_addresses, parse_remote_address, split_host_port
 from agent.swarm.bootstrap import JoinSwarm
+from agent.swarm.core.address_change import find_sources
+from agent.swarm.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
+from agent.swarm.ports.certificates import SourceAddress
+from agent.swarm.ports.manager import ManagerArguments
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.swarm_errors import AlreadyInSwarm, JoinTimedOut
 from skep.api.types.nodes import NodeAvailability

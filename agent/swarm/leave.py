@@ -7,10 +7,10 @@ import asyncio
 import msgspec
 import structlog
 
-from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager import ManagerRequest, fetch
+from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.env import SwarmEnv
 from agent.swarm.node import SwarmNode
+from agent.swarm.ports.manager import ManagerRequest, fetch
 from skep.api.errors import Internal, SkepError
 from skep.api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
 

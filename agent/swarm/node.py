@@ -19,20 +19,20 @@ from typing import assert_never
 import msgspec
 import structlog
 
-from agent.core.addresses import split_host_port
-from agent.core.node_state import KnownManager, SavedNodeState
-from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.hooks import Hooks
+from agent.host.core.addresses import split_host_port
 from agent.link.connection import Connector, Relays
 from agent.link.core.manager_link import ManagerPeers
 from agent.link.messages import SessionMessage, SessionRequest
 from agent.link.relay_fallback import RelayFallback
 from agent.link.session import ManagerSession, RemovedFromSwarm, SessionEnv
-from agent.ports.certificates import Certificates
-from agent.ports.manager import ManagerArguments, ManagerLauncher
-from agent.ports.node_file import NodeFile
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
+from agent.swarm.core.node_state import KnownManager, SavedNodeState
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.node_features import NodeFeatures, merge_loops
+from agent.swarm.ports.certificates import Certificates
+from agent.swarm.ports.manager import ManagerArguments, ManagerLauncher
+from agent.swarm.ports.node_file import NodeFile
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.supervisor import Supervisor
 from agent.swarm.write_retrier import WriteRetrier

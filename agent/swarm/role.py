@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import structlog
 
-from agent.ports.certificates import Certificates
-from agent.ports.manager import ManagerArguments, ManagerReady
-from agent.ports.node_file import NodeFile
+from agent.swarm.ports.certificates import Certificates
+from agent.swarm.ports.manager import ManagerArguments, ManagerReady
+from agent.swarm.ports.node_file import NodeFile
 from agent.swarm.supervisor import Supervisor
 from skep.api.types.nodes import NodeRole
 from skep.process.tasks import race

@@ -12,8 +12,8 @@ from typing import TypeVar
 import msgspec
 import structlog
 
-from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
+from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.api.types.nodes import Node, NodeRole, NodeState
 from skep.process.clock import Clock

@@ -9,8 +9,8 @@ from dataclasses import replace
 import structlog
 from msgspec import Struct
 
-from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager import (
+from agent.swarm.core.swarm_status import ManagerPhase
+from agent.swarm.ports.manager import (
     ManagerArguments,
     ManagerExit,
     ManagerFailed,

@@ -7,10 +7,10 @@ from contextlib import suppress
 
 import msgspec
 
-from agent.core.swarm_status import ManagerPhase, get_manager_unavailable_error
-from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
+from agent.swarm.core.swarm_status import ManagerPhase, get_manager_unavailable_error
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import ManagerErrorResponse
+from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from skep.api.errors import Unavailable
 from skep.api.swarm_errors import NotManager, SwarmNotLocked
 from skep.api.types.swarm import SwarmUnlockRequest, UnlockKeyResponse

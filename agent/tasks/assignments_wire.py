@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from agent.core.assignments import Assignment, AssignmentKey, AssignmentsMessage
+from agent.executor.core.assignments import Assignment, AssignmentKey, AssignmentsMessage
 from protos.call import wrap_value
 from protos.skep.v1 import dispatcher_pb2 as wire
 from skep.api.errors import Unsupported

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agent.core.task_to_container import TaskContainer
-from agent.ports.executor import Executor
+from agent.executor.core.task_to_container import TaskContainer
+from agent.executor.interface import Executor
 from skep.api.anonymous_volumes import build_image_mounts
 from skep.api.errors import NotFound
 from skep.api.labels.backups import select_backup_labels

@@ -13,11 +13,11 @@ from functools import partial
 
 import structlog
 
-from agent.core.host_access import build_principal
-from agent.core.task_files import TaskFile, TaskFileMount, find_env_file_targets
-from agent.core.task_to_container import TaskContainer, list_http_ports, task_name
-from agent.ports.executor import Executor, ExitStatus, RunningContainer
-from agent.ports.task_storage import TaskFiles, TaskSockets
+from agent.executor.core.host_access import build_principal
+from agent.executor.core.task_files import TaskFile, TaskFileMount, find_env_file_targets
+from agent.executor.core.task_to_container import TaskContainer, list_http_ports, task_name
+from agent.executor.interface import Executor, ExitStatus, RunningContainer
+from agent.executor.task_storage import TaskFiles, TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import (
     check_claimed_volumes,

@@ -6,8 +6,8 @@ import asyncio
 
 import structlog
 
+from agent.executor.task_storage import TaskRecordStore
 from agent.link.link import Link
-from agent.ports.task_storage import TaskRecordStore
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import PauseRequest
 from skep.api.errors import SkepError

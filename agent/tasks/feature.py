@@ -7,12 +7,7 @@ import os
 from functools import cache, partial
 from typing import Final
 
-from agent.adapters.engine_executor import EngineExecutor
-from agent.adapters.engine_logs import EngineLogs
-from agent.adapters.limited_sockets import LimitedSockets
-from agent.adapters.task_database import TaskDatabase
-from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
-from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
+from agent.executor.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
 from agent.health.tasks import check_disconnected_tasks
@@ -20,7 +15,12 @@ from agent.hooks import Hooks
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.pull import PeerPuller
 from agent.overlay.sync import OverlaySync
-from agent.plugins import controller as plugin_controller
+from agent.secrets.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
+from agent.tasks import plugin_controller
+from agent.tasks.engine_executor import EngineExecutor
+from agent.tasks.engine_logs import EngineLogs
+from agent.tasks.limited_sockets import LimitedSockets
+from agent.tasks.task_database import TaskDatabase
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.env import ContainersEnv

@@ -10,9 +10,9 @@ from dataclasses import replace
 
 import structlog
 
-from agent.core.task_to_container import LABEL_PREFIX
+from agent.executor.core.task_to_container import LABEL_PREFIX
+from agent.executor.interface import END_OF_BACKLOG, TaskLogReader
 from agent.link.link import Link
-from agent.ports.executor import END_OF_BACKLOG, TaskLogReader
 from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage, chunks_to_wire
 from agent.tasks.runner import TaskRunner
 from protos import calls

@@ -12,7 +12,11 @@ from typing import Protocol
 import structlog
 from msgspec.structs import replace
 
-from agent.core.task_step import (
+from agent.executor.core.task_to_container import task_name
+from agent.executor.interface import RunningContainer
+from agent.secrets.reloader import Reloader
+from agent.tasks.controller import NonZeroExit
+from agent.tasks.core.task_step import (
     ControllerCall,
     TaskStep,
     get_failure_state,
@@ -20,10 +24,6 @@ from agent.core.task_step import (
     next_step,
     should_stop,
 )
-from agent.core.task_to_container import task_name
-from agent.ports.executor import RunningContainer
-from agent.secrets.reloader import Reloader
-from agent.tasks.controller import NonZeroExit
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.tasks import (

@@ -15,30 +15,30 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from agent.core.assignments import Assignments, AssignmentsMessage, RunningTask
-from agent.core.task_step import is_terminal
-from agent.core.task_to_container import (
+from agent.executor.core.assignments import Assignments, AssignmentsMessage, RunningTask
+from agent.executor.core.task_to_container import (
     TaskContainer,
     TemplateNodeInfo,
     build_task_container,
     list_http_ports,
 )
-from agent.link.link import Link
-from agent.overlay.sync import OverlaySync
-from agent.ports.executor import Executor, TaskLogReader
-from agent.ports.task_storage import (
+from agent.executor.interface import Executor, TaskLogReader
+from agent.executor.task_storage import (
     CredentialFiles,
     TaskFiles,
     TaskRecord,
     TaskRecordStore,
     TaskSockets,
 )
+from agent.link.link import Link
+from agent.overlay.sync import OverlaySync
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
 from agent.tasks.assignments_wire import assignments_from_wire
 from agent.tasks.claimed_volumes import needs_fresh_assignment
 from agent.tasks.controller import ControllerEnv, TaskController
+from agent.tasks.core.task_step import is_terminal
 from agent.tasks.disk_monitor import DiskFailureMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter

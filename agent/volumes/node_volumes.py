@@ -12,7 +12,7 @@ from typing import Final, Protocol
 import structlog
 from msgspec.structs import replace
 
-from agent.core.task_to_container import LABEL_PREFIX, TaskContainer
+from agent.executor.core.task_to_container import LABEL_PREFIX, TaskContainer
 from agent.link.link import Link
 from agent.volumes.core.mounts import PublishedPath, rewrite_cluster_mounts
 from agent.volumes.core.steps import (

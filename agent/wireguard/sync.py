@@ -11,13 +11,13 @@ import structlog
 from msgspec.structs import replace
 
 from agent.link.link import Link
-from agent.ports.wireguard import WireGuardDevice
 from agent.wireguard.core.updates import (
     add_routes,
     build_config,
     describe_unreachable,
     merge_update,
 )
+from agent.wireguard.device import WireGuardDevice
 from protos import calls
 from skep.api.errors import SkepError
 from skep.api.types.node_health import NodeProblem

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from agent.routes.prometheus import NodeCollector
+from agent.metrics.prometheus import NodeCollector
 from engine.system.env import ObjectCounts
 from manager.monitoring.metrics import build_quorum_gauges, build_state_gauges
 from manager.monitoring.prometheus import PrometheusMetrics

@@ -9,8 +9,8 @@ from msgspec.inspect import BoolType, Field, StructType, UnionType, type_info
 
 from agent.cli.daemon_command import COMMAND
 from agent.cli.daemon_help import HELP
-from agent.core.docker_keys import UNSUPPORTED_KEYS, UnsupportedKey, format_value
 from agent.startup.config import DEFAULT_HOST, RELOADABLE, DaemonConfig, build_config
+from agent.startup.core.docker_keys import UNSUPPORTED_KEYS, UnsupportedKey, format_value
 from agent.startup.engine_settings import get_setting_name
 from agent.startup.options import DaemonOptions, ProxyOptions
 from reference.markdown import format_table

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.manager_http import ManagerHttp
-from agent.routes.metrics import NodeMetricsApp
+from agent.metrics.app import NodeMetricsApp
+from agent.swarm.adapters.manager_http import ManagerHttp
 from agent.swarm.env import SwarmMembership
 from agent.tunnel.server import TunnelServer
 from engine.routes import buildkit, plugins

@@ -15,9 +15,9 @@ from fastapi import Request
 from starlette.responses import JSONResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from agent.adapters.manager_http import ManagerHttp
-from agent.core.swarm_status import ManagerPhase, SwarmStatus
-from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
+from agent.proxy.manager_proxy import ManagerProxy, ManagerProxyEnv
+from agent.swarm.adapters.manager_http import ManagerHttp
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from skep.api.access.control import ALLOW_ALL
 from skep.api.errors import Conflict
 from skep.api.http.app import Api

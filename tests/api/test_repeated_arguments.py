@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.routes.task_proxy import TaskProxy
+from agent.proxy.task_proxy import TaskProxy
 from manager.tunnel.forwarder import TunnelForwarder
 from skep.api.access.control import ALLOW_ALL
 from skep.api.access.principal import SYSTEM

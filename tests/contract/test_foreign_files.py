@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.node_file import DiskNodeFile
-from agent.core.node_state import SavedNodeState
+from agent.swarm.adapters.node_file import DiskNodeFile
+from agent.swarm.core.node_state import SavedNodeState
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.runtime.container_files import DiskContainerFiles
 from engine.adapters.volume_disk import LocalVolumeDisk

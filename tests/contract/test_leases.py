@@ -13,8 +13,8 @@ from joserfc import jwt
 from joserfc.jwk import ECKey
 from msgspec.structs import replace
 
-from agent.core.assignments import AssignmentsMessage
-from agent.ports.task_storage import TaskRecord
+from agent.executor.core.assignments import AssignmentsMessage
+from agent.executor.task_storage import TaskRecord
 from agent.secrets.env import IdentityToken
 from agent.secrets.leases.core.lease import Lease, Phase
 from agent.secrets.leases.task_leases import decode_leases

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters import manager_process
-from agent.adapters.manager_process import SubprocessLauncher
-from agent.ports.manager import ManagerArguments
+from agent.swarm.adapters import manager_process
+from agent.swarm.adapters.manager_process import SubprocessLauncher
+from agent.swarm.ports.manager import ManagerArguments
 
 ARGUMENTS = ManagerArguments(state_dir=Path("/unused"), listen="", advertise="")
 # Stands in for the manager: it reads its input, reports its process ID as the node's, and waits.

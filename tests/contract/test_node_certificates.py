@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.certificate_files import DiskCertificates
+from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from manager.raft.storage.keys import Keys
 from skep.api.errors import Forbidden, Internal, Unavailable

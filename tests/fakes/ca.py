@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from agent.ports.certificates import CertificateResponse
+from agent.swarm.ports.certificates import CertificateResponse
 from manager.ca.core.signer import SigningCa
 from manager.ca.local_issuer import LocalIssuer
 from skep.api.errors import SkepError, Unavailable

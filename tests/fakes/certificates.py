@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from agent.ports.certificates import ManagerAddresses
+from agent.swarm.ports.certificates import ManagerAddresses
 from skep.api.errors import SkepError
 from skep.api.swarm_errors import InvalidUnlockKey
 from skep.api.types.nodes import NodeRole, TLSInfo

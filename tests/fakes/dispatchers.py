@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from agent.core.assignments import AssignmentsMessage
+from agent.executor.core.assignments import AssignmentsMessage
 from agent.link.link import Link
 from agent.link.messages import LeaderRedirect, SessionMessage, SessionRequest
 from agent.secrets.env import IdentityToken

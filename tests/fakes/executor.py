@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from agent.core.task_files import TaskFileMount
-from agent.core.task_to_container import TaskContainer
-from agent.ports.executor import ExitStatus, RunningContainer
+from agent.executor.core.task_files import TaskFileMount
+from agent.executor.core.task_to_container import TaskContainer
+from agent.executor.interface import ExitStatus, RunningContainer
 from skep.api.errors import NoSuchContainer, SkepError
 from skep.api.types.assignments import Confinement
 

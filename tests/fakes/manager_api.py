@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from agent.ports.manager import Header, ManagerRequest, ResponseStream
+from agent.swarm.ports.manager import Header, ManagerRequest, ResponseStream
 
 
 @dataclass

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
-from agent.ports.manager import (
+from agent.swarm.ports.manager import (
     ManagerArguments,
     ManagerExit,
     ManagerFailed,

@@ -10,9 +10,9 @@ from typing import Any, cast
 import msgspec
 
 from agent.access.targets import find_owner
-from agent.core.swarm_status import SwarmStatus
-from agent.routes import networks as node_networks
-from agent.swarm.networks import NodeNetworksEnv
+from agent.networks import routes as node_networks
+from agent.networks.operations import NodeNetworksEnv
+from agent.swarm.core.swarm_status import SwarmStatus
 from engine.routes import (
     containers,
     containers_files,

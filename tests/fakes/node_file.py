@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.core.node_state import SavedNodeState
+from agent.swarm.core.node_state import SavedNodeState
 from skep.api.errors import Internal
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.core.task_files import TaskFile, TaskFileMount
+from agent.executor.core.task_files import TaskFile, TaskFileMount
 
 
 class FakeTaskFiles:

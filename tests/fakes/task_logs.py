@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Collection
 from dataclasses import dataclass, field
 
-from agent.ports.executor import END_OF_BACKLOG, ContainerLogChunk
+from agent.executor.interface import END_OF_BACKLOG, ContainerLogChunk
 from skep.api.errors import NoSuchContainer
 from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions, LogPosition

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from agent.ports.task_storage import StoredRecords, TaskRecord
+from agent.executor.task_storage import StoredRecords, TaskRecord
 from skep.api.errors import SkepError
 from skep.api.types.cluster_networks import ClusterNetwork
 

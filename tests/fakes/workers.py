@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.core.task_to_container import TemplateNodeInfo
+from agent.executor.core.task_to_container import TemplateNodeInfo
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from skep.process.clock import Clock
 from tests.fakes.credential_files import FakeCredentialFiles

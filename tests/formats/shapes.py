@@ -15,8 +15,8 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from agent.core.migration.journal import MigrationJournal
-from agent.core.node_state import SavedNodeState
+from agent.migration.core.journal import MigrationJournal
+from agent.swarm.core.node_state import SavedNodeState
 from engine.builder.buildkit.history import HistoryRecord
 from engine.builder.cache.record import CacheDirRecord, StepRecord
 from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, VertexWarning

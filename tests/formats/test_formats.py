@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters import overlay_journal
-from agent.core.node_state import VERSION as NODE_VERSION
+from agent.overlay import journal as overlay_journal
+from agent.swarm.core.node_state import VERSION as NODE_VERSION
 from engine.adapters.database import MIGRATIONS as ENGINE_MIGRATIONS
 from manager.raft.storage.tables import MIGRATIONS as RAFT_MIGRATIONS
 from manager.state.core import additions

@@ -14,8 +14,8 @@ from pathlib import Path
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.adapters.ca_client import GrpcCaClient
-from agent.adapters.certificate_files import DiskCertificates
+from agent.swarm.adapters.ca_client import GrpcCaClient
+from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from manager.ca.core.signer import trusted_roots
 from manager.ca.issue import sign

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from agent.adapters.ca_client import ask_source_address
+from agent.swarm.adapters.ca_client import ask_source_address
 from manager.state.objects.cluster import ClusterWireGuard
 from manager.state.objects.node import ManagerMember, Node
 from skep.api.compatibility import CompatibilityLevel

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.core.task_to_container import TemplateNodeInfo, expand_container_spec
+from agent.executor.core.task_to_container import TemplateNodeInfo, expand_container_spec
 from agent.tasks.claimed_volumes import ClaimedVolumeMissing
 from skep.api.anonymous_volumes import build_image_mounts, is_anonymous_volume_name
 from skep.api.types.assignments import AssignedTask

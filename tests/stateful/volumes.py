@@ -10,7 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from agent.core.task_to_container import TaskContainer
+from agent.executor.core.task_to_container import TaskContainer
 from agent.volumes.node_volumes import NodeVolumes
 from manager.services.create import create_service
 from manager.services.update import update_service

@@ -8,7 +8,7 @@ from typing import Final, Never
 
 import structlog
 
-from agent.core.disk_space import DiskSpace
+from agent.host.core.disk_space import DiskSpace
 from agent.images.cleanup.core.policy import TARGET_FACTOR, is_low_on_space
 from agent.images.cleanup.inventory import (
     Candidate,

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from agent.core.disk_space import DiskSpace, compute_shortage
+from agent.host.core.disk_space import DiskSpace, compute_shortage
 from agent.kept_logs.core.task_log import TaskLog
 
 MAX_LOGS: Final = 50_000

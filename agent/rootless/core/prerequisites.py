@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from agent.core.requirements import HostRequirement, find_missing, format_install_command
+from agent.startup.core.requirements import HostRequirement, find_missing, format_install_command
 
 MIN_SUBORDINATE_IDS = 65_536
 _MIN_KERNEL = (5, 11)  # overlayfs in a user namespace

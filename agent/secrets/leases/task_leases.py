@@ -12,7 +12,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from agent.ports.task_storage import CredentialFiles
+from agent.executor.task_storage import CredentialFiles
 from agent.secrets.env import LEASES_SUFFIX, CredentialsEnv
 from agent.secrets.leases.core import lease as machine
 from agent.secrets.leases.core.lease import Lease, LeaseAction, Phase

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.core.task_to_container import TaskContainer
+from agent.executor.core.task_to_container import TaskContainer
 from skep.api.types.containers import DeviceMapping, HostConfig, Mount
 
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-_CHECK = 'from agent.adapters.host_firewall import read_blocking_chain as f; print(f({}, "{}"))'
+_CHECK = 'from agent.host.firewall import read_blocking_chain as f; print(f({}, "{}"))'
 _UFW = """
 iptables-nft -P INPUT DROP; iptables-nft -N before; iptables-nft -N local; iptables-nft -N user
 iptables-nft -A INPUT -j before

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.core.migration.swarm import find_lost_settings
+from agent.migration.core.swarm import find_lost_settings
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.node.images import busybox_archive
 from tests.manual import shell as manual

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agent.adapters.switched_directory import SwitchedDirectory
-from agent.core.task_files import TaskFile
+from agent.executor.core.task_files import TaskFile
+from agent.secrets.switched_directory import SwitchedDirectory
 from tests.integration.cluster.gateway import get, host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster

@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 from openapi_spec_validator import validate
 
-from agent.adapters.manager_http import ManagerHttp
-from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
+from agent.proxy.manager_proxy import ManagerProxy, ManagerProxyEnv
+from agent.swarm.adapters.manager_http import ManagerHttp
 from manager import wiring
 from manager.startup.options import InitConfig, ManagerOptions
 from skep.api.access.principal import SYSTEM, Principal, PrincipalKind, encode_principal

@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from agent.adapters.engine_executor import EngineExecutor
-from agent.adapters.engine_logs import EngineLogs
-from agent.adapters.task_database import TaskDatabase
-from agent.adapters.task_tmpfs import TmpfsTaskFiles
-from agent.core.assignments import AssignmentsMessage
-from agent.core.task_files import TaskFile
-from agent.core.task_to_container import TemplateNodeInfo
+from agent.executor.core.assignments import AssignmentsMessage
+from agent.executor.core.task_files import TaskFile
+from agent.executor.core.task_to_container import TemplateNodeInfo
+from agent.executor.task_storage import TaskRecord
 from agent.kept_logs.keeper import TaskLogKeeper
 from agent.kept_logs.operations import KeptLogsEnv
-from agent.ports.task_storage import TaskRecord
+from agent.secrets.task_tmpfs import TmpfsTaskFiles
+from agent.tasks.engine_executor import EngineExecutor
+from agent.tasks.engine_logs import EngineLogs
+from agent.tasks.task_database import TaskDatabase
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from engine.containers.archive import get_archive
 from engine.containers.env import ContainersEnv

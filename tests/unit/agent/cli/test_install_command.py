@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.check_command import find_conflicting_distribution
-from agent.core.requirements import PROGRAMS
+from agent.startup.core.requirements import PROGRAMS
 from engine.adapters.runtime.container_files import INIT_BINARIES
 from skep.client.main import main
 

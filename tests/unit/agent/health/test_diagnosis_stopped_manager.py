@@ -2,8 +2,8 @@
 
 import pytest
 
-from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.health.diagnosis import describe_stopped_manager
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from agent.core.disk_space import DiskSpace
 from agent.health import task_resources
 from agent.health.task_resources import TaskResourceMonitor
+from agent.host.core.disk_space import DiskSpace
 from skep.process.times import HOUR_NS
 from tests.unit.engine.containers.conftest import daemon
 from tests.unit.engine.containers.lifecycle import run_container

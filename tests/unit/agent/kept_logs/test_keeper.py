@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from agent.core.disk_space import DiskSpace
+from agent.host.core.disk_space import DiskSpace
 from agent.kept_logs import keeper
 from agent.kept_logs.operations import list_logs
 from skep.api.types.containers import HostConfig, LogConfig

@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from agent.core.addresses import Interface
+from agent.host.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
 from engine.core.overlay.addressing import TunnelAddressing
 from engine.networks.record import NetworkRecord, OverlayRecord

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from agent.core.addresses import Interface
+from agent.host.core.addresses import Interface
 from agent.overlay.mtu import MtuTracker
 from engine.core.overlay.overlay import compute_inner_mtu
 from engine.networks.sandbox import INGRESS_SANDBOX

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from agent.adapters.overlay_journal import FILE, OverlayJournal
-from agent.core.overlay_state import AppliedUpdates
-from agent.core.overlay_updates import merge_updates
+from agent.overlay.core.state import AppliedUpdates
+from agent.overlay.core.updates import merge_updates
+from agent.overlay.journal import FILE, OverlayJournal
 from agent.overlay.sync import OverlaySync
 from skep.api.errors import Internal
 from skep.api.types.cluster_networks import PortConfig

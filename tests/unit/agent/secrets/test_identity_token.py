@@ -6,7 +6,7 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from agent.ports.task_storage import TaskRecord
+from agent.executor.task_storage import TaskRecord
 from agent.secrets.env import IdentityToken
 from skep.api.errors import Forbidden, SkepError, Unavailable
 from skep.api.labels.table.privileges import IDENTITY_AUDIENCE, IDENTITY_FILE, IDENTITY_LIFETIME

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from agent.core.assignments import AssignmentsMessage
+from agent.executor.core.assignments import AssignmentsMessage
 from agent.secrets.reloader import SETTLE_S
 from skep.api.labels.table.secrets import CHANGE_MODE, CHANGE_SIGNAL
 from skep.api.types.assignments import AssignedSecret, AssignedTask

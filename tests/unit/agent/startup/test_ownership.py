@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.core.root_claim import ForeignDirectory
+from agent.startup.core.root_claim import ForeignDirectory
 from agent.startup.ownership import (
     DataRootInaccessible,
     DataRootInUse,

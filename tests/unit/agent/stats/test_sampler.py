@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 from structlog.testing import capture_logs
 
-from agent.core.disk_space import DiskSpace
+from agent.host.core.disk_space import DiskSpace
 from agent.stats.sampler import UsageSampler
 from skep.api.types.usage import UsageReport
 from skep.process.tasks import cancel

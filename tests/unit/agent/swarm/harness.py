@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import ip_address
 
-from agent.core.addresses import HostInterfaces, Interface
-from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import SwarmStatus
-from agent.ports.certificates import SourceAddress
-from agent.ports.manager import ManagerReady
+from agent.host.core.addresses import HostInterfaces, Interface
+from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.swarm_status import SwarmStatus
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.node import SwarmNode
+from agent.swarm.ports.certificates import SourceAddress
+from agent.swarm.ports.manager import ManagerReady
 from skep.api.errors import Unsupported
 from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.api.types.swarm import SwarmJoinRequest

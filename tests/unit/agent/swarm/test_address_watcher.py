@@ -8,12 +8,12 @@ from ipaddress import ip_address
 import msgspec
 import pytest
 
-from agent.core.addresses import Interface
-from agent.core.node_state import AddressSources, KnownManager, SavedNodeState
-from agent.ports.manager import ManagerReady
+from agent.host.core.addresses import Interface
 from agent.swarm.address_watcher import check_addresses, update_saved_addresses
 from agent.swarm.bootstrap import ResumeSwarm
+from agent.swarm.core.node_state import AddressSources, KnownManager, SavedNodeState
 from agent.swarm.init import init
+from agent.swarm.ports.manager import ManagerReady
 from agent.swarm.resume import resume
 from skep.api.types.swarm import SwarmInitRequest
 from tests.fakes.manager_api import FakeManagerResponse

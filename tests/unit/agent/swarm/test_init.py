@@ -8,12 +8,12 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from agent.core.addresses import NoSystemAddress
-from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import ManagerPhase, SwarmStatus
-from agent.ports.manager import ManagerFailed, ManagerReady
+from agent.host.core.addresses import NoSystemAddress
+from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import InitTimedOut, init
 from agent.swarm.node import SwarmNode
+from agent.swarm.ports.manager import ManagerFailed, ManagerReady
 from skep.api.errors import Internal
 from skep.api.swarm_errors import AlreadyInSwarm
 from skep.api.types.swarm import SwarmInitRequest

@@ -7,8 +7,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from agent.core.addresses import Interface
-from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.host.core.addresses import Interface
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.join import join
 from skep.api.errors import InvalidArgument
 from skep.api.swarm_errors import InvalidJoinToken, JoinTimedOut

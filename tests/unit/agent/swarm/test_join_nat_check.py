@@ -7,9 +7,9 @@ from ipaddress import ip_address
 import pytest
 from msgspec.structs import replace
 
-from agent.core.addresses import Interface
-from agent.ports.certificates import SourceAddress
+from agent.host.core.addresses import Interface
 from agent.swarm.join import BehindNat, join
+from agent.swarm.ports.certificates import SourceAddress
 from skep.api.types.nodes import NodeRole
 from tests.unit.agent.swarm.harness import JOIN, REMOTE, SwarmHarness
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import init
 from agent.swarm.join import join
 from agent.swarm.leave import ManagerErrorResponse, leave

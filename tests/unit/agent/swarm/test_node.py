@@ -10,12 +10,12 @@ from dataclasses import replace
 import pytest
 
 from agent.access.replica import AccessReplica
-from agent.core.addresses import NodeAddresses
-from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
-from agent.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
-from agent.ports.manager import ManagerFailed, ManagerReady
+from agent.host.core.addresses import NodeAddresses
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
+from agent.swarm.core.node_state import PendingJoin, SavedNodeState, initial_state
+from agent.swarm.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
 from agent.swarm.node import SwarmNode
+from agent.swarm.ports.manager import ManagerFailed, ManagerReady
 from skep.api.access.documents import POLICY_KEY
 from skep.api.errors import NotFound, Unavailable
 from skep.api.swarm_errors import InvalidJoinToken

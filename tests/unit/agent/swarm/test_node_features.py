@@ -9,10 +9,10 @@ from functools import partial
 import msgspec
 import pytest
 
-from agent.core.assignments import AssignmentsMessage
-from agent.core.swarm_status import ManagerPhase
+from agent.executor.core.assignments import AssignmentsMessage
 from agent.hooks import HeartbeatHooks, Hooks
 from agent.swarm.bootstrap import ResumeSwarm
+from agent.swarm.core.swarm_status import ManagerPhase
 from skep.api.errors import Internal, Unavailable
 from skep.api.types.overlay import OverlayUpdate
 from skep.api.types.tasks import TaskState

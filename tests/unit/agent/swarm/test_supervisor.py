@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager import ManagerArguments, ManagerFailed, ManagerReady
+from agent.swarm.core.swarm_status import ManagerPhase
+from agent.swarm.ports.manager import ManagerArguments, ManagerFailed, ManagerReady
 from agent.swarm.supervisor import Supervisor, SupervisorStatus
 from skep.process.manager_exit import EXIT_CODE_REMOVED
 from tests.fakes.clock import FakeClock

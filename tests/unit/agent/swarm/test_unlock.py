@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.addresses import NodeAddresses
-from agent.core.node_state import initial_state
-from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager import ManagerReady
+from agent.host.core.addresses import NodeAddresses
 from agent.swarm.bootstrap import ResumeSwarm
+from agent.swarm.core.node_state import initial_state
+from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.init import init
 from agent.swarm.leave import ManagerErrorResponse, leave
+from agent.swarm.ports.manager import ManagerReady
 from agent.swarm.unlock import unlock
 from skep.api.swarm_errors import CannotLeaveWhileLocked, NotManager, SwarmNotLocked
 from skep.api.types.swarm import SwarmInitRequest, SwarmUnlockRequest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.task_to_container import TaskContainer
+from agent.executor.core.task_to_container import TaskContainer
 from agent.tasks.claimed_volumes import (
     ClaimedVolumeMissing,
     check_claimed_volumes,

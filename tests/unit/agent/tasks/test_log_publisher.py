@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any, cast
 
-from agent.ports.executor import ContainerLogChunk
+from agent.executor.interface import ContainerLogChunk
 from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner

@@ -10,10 +10,10 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from agent.core.assignments import AssignmentsMessage
-from agent.core.task_to_container import TemplateNodeInfo
-from agent.ports.executor import ExitStatus
-from agent.ports.task_storage import TaskRecord
+from agent.executor.core.assignments import AssignmentsMessage
+from agent.executor.core.task_to_container import TemplateNodeInfo
+from agent.executor.interface import ExitStatus
+from agent.executor.task_storage import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from skep.api.errors import Internal, NoSuchImage, SkepError
 from skep.api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask

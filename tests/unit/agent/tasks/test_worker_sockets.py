@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agent.core.task_files import TaskFileMount
+from agent.executor.core.task_files import TaskFileMount
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.labels.table.privileges import HOST_PRIVILEGED, SOCKET_ROLE
 from skep.api.types.tasks import TaskState

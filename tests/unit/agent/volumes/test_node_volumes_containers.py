@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from agent.core.task_to_container import LABEL_PREFIX
+from agent.executor.core.task_to_container import LABEL_PREFIX
 from agent.volumes import node_volumes
 from engine.containers.create import create
 from engine.containers.start import start

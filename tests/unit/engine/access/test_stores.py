@@ -95,7 +95,7 @@ def test_routes_get_environments_only_from_their_dependencies():
     readers = [str(path.relative_to(ROOT)) for path in ROUTES if pattern.search(path.read_text())]
 
     assert readers == [
-        "agent/routes/networks.py",
+        "agent/networks/routes.py",
         "agent/routes/node.py",  # reads the settings and the swarm's status, no store
         "engine/routes/envs.py",
         "engine/routes/guards.py",

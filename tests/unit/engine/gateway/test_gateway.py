@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
-from agent.adapters.engine_overlay import EngineOverlay
+from agent.overlay.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
 from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway

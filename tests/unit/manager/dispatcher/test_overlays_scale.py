@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from agent.core.overlay_updates import merge_updates
+from agent.overlay.core.updates import merge_updates
 from manager.dispatcher import overlay_messages
 from manager.dispatcher.core import overlay_networks
 from manager.dispatcher.core.overlay_feed import CurrentValues, Feed

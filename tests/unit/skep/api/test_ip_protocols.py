@@ -2,8 +2,8 @@
 
 import pytest
 
-from agent.core.input_drops import drops_port
-from agent.core.port_drops import PortFlow, excludes_flow
+from agent.host.core.input_drops import drops_port
+from agent.host.core.port_drops import PortFlow, excludes_flow
 from skep.client.machines.core.packet_filter import parse_nft_rule
 
 L4PROTO = {"meta": {"key": "l4proto"}}

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.core.disk_space import DiskSpace
+from agent.host.core.disk_space import DiskSpace
 from agent.images.cleanup.collector import ImageCollector
 from engine.events.bus import EventBus
 from engine.images.env import ContainerImageRef, ImagesEnv

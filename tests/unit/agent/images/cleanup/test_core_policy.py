@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.disk_space import DiskSpace
+from agent.host.core.disk_space import DiskSpace
 from agent.images.cleanup.core.policy import SpaceCounter, is_low_on_space
 from agent.startup.image_gc_options import ImageGcOption, to_image_gc_settings
 from engine.settings import ImageGcSettings

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.disk_space import DiskSpace
+from agent.host.core.disk_space import DiskSpace
 from agent.kept_logs.core.retention import (
     MAX_LOGS,
     StoredLog,

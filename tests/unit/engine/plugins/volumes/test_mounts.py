@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from agent.adapters.engine_executor import EngineExecutor
+from agent.tasks.engine_executor import EngineExecutor
 from engine.overlay.state import OverlayState
 from engine.volumes.create import create
 from engine.volumes.mount import has_plugin_mounts, mount, unmount

@@ -16,7 +16,11 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from agent.core.task_to_container import TaskContainer, TemplateNodeInfo, build_task_container
+from agent.executor.core.task_to_container import (
+    TaskContainer,
+    TemplateNodeInfo,
+    build_task_container,
+)
 from engine.core.runtime.mount_points import plan_mounts
 from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_mounts import SpecMount

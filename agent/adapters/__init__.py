@@ -1,1 +1,0 @@
-"""Adapters that connect the agent to the engine, the managers and the disk."""

@@ -1,0 +1,1 @@
+"""Pure plans of an installation and of an upgrade."""

@@ -1,1 +1,0 @@
-"""The agent's pure logic, which performs no I/O."""

@@ -1,0 +1,1 @@
+"""Facts about the machine: its interfaces, addresses, firewall and disk space."""

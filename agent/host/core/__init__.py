@@ -1,0 +1,1 @@
+"""Pure interpretation of the machine's addresses, firewall rules and disk space."""

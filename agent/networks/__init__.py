@@ -1,0 +1,1 @@
+"""`docker network` on a swarm node, for both local and swarm networks."""

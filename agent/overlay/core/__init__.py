@@ -1,0 +1,1 @@
+"""Merge overlay updates, and convert them for the journal."""

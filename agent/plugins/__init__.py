@@ -1,1 +1,0 @@
-"""Run the tasks of plugin services. Each task installs and manages one plugin on its node."""

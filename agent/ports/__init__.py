@@ -1,1 +1,0 @@
-"""Protocols for the dependencies of the agent's operations."""

@@ -1,0 +1,1 @@
+"""Forward requests to the local manager, and through it to other nodes' tasks."""

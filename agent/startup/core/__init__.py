@@ -1,0 +1,1 @@
+"""Pure checks of the daemon's configuration and of its machine."""

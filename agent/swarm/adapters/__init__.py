@@ -1,0 +1,1 @@
+"""The real certificate files, CA client, node file and manager process."""

@@ -1,0 +1,1 @@
+"""Pure decisions about a node's membership, addresses and status."""

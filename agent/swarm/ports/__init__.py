@@ -1,0 +1,1 @@
+"""Interfaces of the node's certificate, files and local manager."""

@@ -1,0 +1,47 @@
+"""Interface to the storage of a node's swarm membership."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Protocol
+
+from agent.swarm.core.node_state import SavedNodeState
+
+
+class NodeFile(Protocol):
+    """The node's swarm state directory, which contains node.json."""
+
+    @property
+    def directory(self) -> Path:
+        """The directory that the node and its manager share."""
+        ...
+
+    async def load(self) -> SavedNodeState | None:
+        """Return the stored state; None if the node is in no swarm. Errors: Internal."""
+        ...
+
+    async def save(self, state: SavedNodeState) -> None:
+        """Replace the stored state durably. Errors: Internal."""
+        ...
+
+    async def clear_leftovers(self) -> None:
+        """Prepare the directory for `docker swarm init` or `join` by deleting leftover state.
+
+        Errors:  Internal; Conflict if the directory contains unknown files.
+        """
+        ...
+
+    async def clear(self) -> None:
+        """Delete the state, certificates, keys and the manager's log. Errors: Internal.
+
+        Unknown files are kept.
+        """
+        ...
+
+    async def clear_manager(self) -> None:
+        """Delete the manager's files, but not the node's. Errors: Internal."""
+        ...
+
+    async def has_manager(self) -> bool:
+        """Return whether a manager's Raft log exists."""
+        ...
