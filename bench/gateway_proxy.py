@@ -26,13 +26,13 @@ from pathlib import Path
 import uvloop
 
 from bench.store import Report
-from engine.adapters.runtime import pidfd
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.haproxy.config import CONFIG
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.process import assemble_config, find_binary, inspect_host
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
+from engine.runtime.adapters import pidfd
 from engine.settings import Settings
 from skep.api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
 from skep.process.clock import SystemClock

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from agent.overlay.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
 from bench.store import Cluster, Report
-from engine.ports.overlay import NftTransaction
+from engine.overlay.ports.overlay import NftTransaction
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.overlay_messages import split_update
 from manager.dispatcher.overlays import OverlayLoop

@@ -9,8 +9,8 @@ import time
 
 from bench.network_cluster import WEB, BenchCluster
 from bench.store import Report
-from engine.adapters.network.nft_context import run_in_current_namespace
 from engine.keeper.core.history import CONTESTED_STREAK
+from engine.networks.adapters.nft_context import run_in_current_namespace
 from tests.integration.cluster.gateway import host_netns
 from tests.integration.node.overlay_harness import in_namespace
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from bench.network_cluster import WEB, BenchCluster, bench_cluster
 from bench.store import Report
-from engine.core.networks.link_names import derive_endpoint_mac
+from engine.networks.core.link_names import derive_endpoint_mac
 from engine.overlay.update import apply_update
 from engine.paths.report import probe_paths
 from skep.api.types.overlay import Member, NetworkUpdate, OverlayService

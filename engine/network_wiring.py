@@ -5,21 +5,16 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack
 
-from engine.adapters.network.dns_server import DnsServers
-from engine.adapters.network.host_ports import BoundPorts
-from engine.adapters.network.host_ruleset import HostRuleset
-from engine.adapters.network.links import OVERLAY_DIRECTORY, KernelLinks
-from engine.adapters.network.nftables import Nftables
-from engine.adapters.network.no_firewall import NoFirewall
-from engine.adapters.overlay.esp import KernelEsp
-from engine.adapters.overlay.health_ports import HealthServers
-from engine.adapters.overlay.overlays import KernelOverlayNamespaces
-from engine.adapters.overlay.sandbox_nft import SandboxNft
-from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
 from engine.gateway import gateway
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.haproxy import proxy
+from engine.networks.adapters.dns_server import DnsServers
+from engine.networks.adapters.host_ports import BoundPorts
+from engine.networks.adapters.host_ruleset import HostRuleset
+from engine.networks.adapters.links import OVERLAY_DIRECTORY, KernelLinks
+from engine.networks.adapters.nftables import Nftables
+from engine.networks.adapters.no_firewall import NoFirewall
 from engine.networks.bridge import BridgeDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.host_and_none import (
@@ -30,14 +25,19 @@ from engine.networks.host_and_none import (
 from engine.networks.macvlan import SubinterfaceDriver
 from engine.networks.sandbox import HOST_NETNS
 from engine.networks.store import NetworkStore
+from engine.overlay.adapters.esp import KernelEsp
+from engine.overlay.adapters.health_ports import HealthServers
+from engine.overlay.adapters.overlays import KernelOverlayNamespaces
+from engine.overlay.adapters.sandbox_nft import SandboxNft
+from engine.overlay.adapters.tracked_flows import KernelFlows
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import detach_gateway
+from engine.overlay.ports.gateway import NodeGateway
 from engine.overlay.state import OverlayState
 from engine.paths import prober
 from engine.plugins.catalog import PluginCatalog
 from engine.plugins.networks import driver as remote_driver
-from engine.ports.gateway import NodeGateway
 from engine.ports.records import Records
 from engine.rootless import host_ports
 from engine.settings import LiveSettings

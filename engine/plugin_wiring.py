@@ -5,9 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from engine.adapters.runtime.bundles import BundleDirectories
-from engine.adapters.runtime.conmon import Conmon
-from engine.adapters.runtime.runc import Runc
 from engine.containers.cgroups import resolve_cgroups_path
 from engine.containers.env import ContainersEnv
 from engine.plugins.catalog import PluginCatalog
@@ -15,6 +12,9 @@ from engine.plugins.disk import PluginDisk
 from engine.plugins.env import PluginsEnv
 from engine.plugins.runner import ConmonPluginRunner
 from engine.plugins.store import PluginStore
+from engine.runtime.adapters.bundles import BundleDirectories
+from engine.runtime.adapters.conmon import Conmon
+from engine.runtime.adapters.runc import Runc
 from engine.settings import LiveSettings, container_root_ids
 from skep.api.plugins.discovery import PluginDirectories
 from skep.api.types.containers import HostConfig

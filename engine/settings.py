@@ -8,7 +8,7 @@ from pathlib import Path
 
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.executor.cgroup_limits import CgroupLimits
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.types.containers import Ulimit

@@ -8,9 +8,9 @@ from functools import partial
 from engine.builder.cache.core.usage import CacheUsage
 from engine.builder.cache.prune import list_cache_usage as build_usage
 from engine.builder.env import BuildEnv
+from engine.containers.core.container_state import Status
 from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
-from engine.core.containers.container_state import Status
 from engine.images.env import ImagesEnv
 from engine.images.list import list_images
 from engine.system.env import DiskUsage, ObjectCounts, UsageKind, Version

@@ -10,23 +10,6 @@ import structlog
 
 from engine import plugin_wiring
 from engine.adapters.database import open_records
-from engine.adapters.host import LinuxHost
-from engine.adapters.images.blobs import FileBlobStore
-from engine.adapters.kernel import LinuxKernel
-from engine.adapters.logs.log_delivery import RemoteLogDelivery
-from engine.adapters.logs.log_files import DiskLogFiles
-from engine.adapters.logs.log_rotator import DiskLogRotator
-from engine.adapters.network.host_ruleset import HostRuleset
-from engine.adapters.pinned_paths import BindMountPinner
-from engine.adapters.runtime.bundles import BundleDirectories
-from engine.adapters.runtime.chroot_archiver import ChrootArchiver
-from engine.adapters.runtime.conmon import Conmon
-from engine.adapters.runtime.container_files import DiskContainerFiles
-from engine.adapters.runtime.processes import HostProcesses
-from engine.adapters.runtime.rootfs import RootfsFiles
-from engine.adapters.runtime.runc import Runc
-from engine.adapters.runtime.stats_files import KernelStatsFiles
-from engine.adapters.volume_disk import LocalVolumeDisk
 from engine.builder.buildkit.server import BuildKitServer
 from engine.builder.cache.restore import load_caches
 from engine.builder.cache.restore import restore_cache as restore_builds
@@ -38,17 +21,23 @@ from engine.containers.env import ContainersEnv, LogKeeper
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
+from engine.containers.security import apparmor, selinux
 from engine.containers.store import ContainerStore
 from engine.containers.tracker import ContainerTracker
 from engine.docker_files import setup as docker_files
 from engine.events.bus import EventBus
+from engine.images.adapters.blobs import FileBlobStore
 from engine.images.env import ImagesEnv
 from engine.images.release import release_unused_layers
 from engine.images.release import restore as restore_images
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit
 from engine.keeper.wiring import HostKeeper
+from engine.logs.adapters.log_delivery import RemoteLogDelivery
+from engine.logs.adapters.log_files import DiskLogFiles
+from engine.logs.adapters.log_rotator import DiskLogRotator
 from engine.network_wiring import create_networks_env, create_overlay_env, create_standby
+from engine.networks.adapters.host_ruleset import HostRuleset
 from engine.networks.env import NetworksEnv
 from engine.networks.restore import shut_down as shut_down_networks
 from engine.overlay.env import OverlayEnv
@@ -56,7 +45,6 @@ from engine.overlay.gateway import adopt_gateway
 from engine.overlay.wireguard import restore_wireguard
 from engine.plugins.catalog import PluginCatalog
 from engine.ports.cluster import ClusterProvider, NoCluster
-from engine.ports.host import HostInfo
 from engine.ports.records import Records
 from engine.rootless import processes
 from engine.routes import (
@@ -74,11 +62,23 @@ from engine.routes import images as image_routes
 from engine.routes import networks as network_routes
 from engine.routes import plugins as plugin_routes
 from engine.routes import volumes as volume_routes
-from engine.security import apparmor, selinux
+from engine.runtime.adapters.bundles import BundleDirectories
+from engine.runtime.adapters.chroot_archiver import ChrootArchiver
+from engine.runtime.adapters.conmon import Conmon
+from engine.runtime.adapters.container_files import DiskContainerFiles
+from engine.runtime.adapters.host import LinuxHost
+from engine.runtime.adapters.kernel import LinuxKernel
+from engine.runtime.adapters.processes import HostProcesses
+from engine.runtime.adapters.rootfs import RootfsFiles
+from engine.runtime.adapters.runc import Runc
+from engine.runtime.adapters.stats_files import KernelStatsFiles
+from engine.runtime.ports.host import HostInfo
 from engine.settings import LiveSettings, container_root_ids
 from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
 from engine.usages import count_objects, create_usage_providers
+from engine.volumes.adapters.disk import LocalVolumeDisk
+from engine.volumes.adapters.pinned_paths import BindMountPinner
 from engine.volumes.env import VolumesEnv
 from engine.volumes.recovery import adopt_directories
 from engine.volumes.restore import restore as restore_volumes

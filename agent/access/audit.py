@@ -14,11 +14,11 @@ from typing import Final
 import msgspec
 import structlog
 
-from engine.core.logs.line_reader import LogLine
-from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineEncoder
-from engine.core.logs.log_source import LogSource
-from engine.core.logs.log_tag import TagContext, expand_tag
-from engine.ports.logs import LogConnection, LogDelivery
+from engine.logs.core.line_reader import LogLine
+from engine.logs.core.log_drivers import REMOTE_DRIVERS, LineEncoder
+from engine.logs.core.log_source import LogSource
+from engine.logs.core.log_tag import TagContext, expand_tag
+from engine.logs.ports import LogConnection, LogDelivery
 from engine.settings import Settings
 from skep.api.access.authorize import FindOwner
 from skep.api.access.identity import AccessSource

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.data.env import DataEnv, StepProgress
+from engine.containers.core.secret_env import mask_values
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_can_exec, prepare_process, publish_exec_event
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.secret_env import read_secret_env
-from engine.core.containers.secret_env import mask_values
-from engine.ports.runtime import MonitorStream
+from engine.runtime.ports.runtime import MonitorStream
 from skep.api.errors import Internal, SkepError
 from skep.api.frames import Stream
 from skep.api.ids import new_id

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 
 from agent.health.disks import read_space
-from engine.adapters.network import netlink
-from engine.adapters.network.netlink_attributes import parse_attributes
-from engine.adapters.network.netlink_socket import NetlinkSocket
-from engine.adapters.network.nft_context import FirewallFailed, NftContext
+from engine.networks.adapters import netlink
+from engine.networks.adapters.netlink_attributes import parse_attributes
+from engine.networks.adapters.netlink_socket import NetlinkSocket
+from engine.networks.adapters.nft_context import FirewallFailed, NftContext
 from engine.wireguard.tools import run_wg
 from skep.api.types.diagnostics import CertificateReport, DiskReport
 from skep.pki.certificates import load_certificate

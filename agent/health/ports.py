@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from engine.core.networks.bindings import PortInUse
+from engine.networks.core.bindings import PortInUse
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import reserve_published_ports
 from skep.api.types.node_health import NodeProblem

@@ -13,9 +13,9 @@ from typing import Final, Never
 
 from agent.executor.core.assignments import RunningTask
 from agent.executor.core.task_to_container import is_predefined
+from engine.containers.core.container_state import Status
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import Status
 from skep.api.types.assignments import AssignedNetwork
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.tasks import PULL_STALLED_PREFIX

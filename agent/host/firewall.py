@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from agent.host.core.input_drops import drops_port, select_input_chains
 from agent.host.core.port_drops import PortFlow, find_dropped_flows, select_foreign_chains
-from engine.adapters.network.nft_context import FirewallFailed, NftContext
-from engine.core.networks.nft_batch import parse_target
-from engine.core.overlay.mesh import Port
+from engine.networks.adapters.nft_context import FirewallFailed, NftContext
+from engine.networks.core.nft_batch import parse_target
+from engine.overlay.core.mesh import Port
 from engine.overlay.state import OverlayState
 from skep.api.addresses import get_ip_version
 from skep.api.errors import SkepError

@@ -11,8 +11,8 @@ from typing import TypeVar
 
 from agent.host.core.addresses import DEFAULT_PORT, Address, Interface, split_host_port
 from agent.host.core.host_networks import build_host_networks
-from engine.adapters.network import netlink
-from engine.adapters.network.netlink_socket import NetlinkSocket
+from engine.networks.adapters import netlink
+from engine.networks.adapters.netlink_socket import NetlinkSocket
 from skep.api.errors import Internal
 from skep.api.types.cluster_networks import HostNetworks
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from agent.images.wire import ImageDocuments
-from engine.core.images.platform import parse_platform
-from engine.core.images.pull_plan import choose_manifest
-from engine.core.images.push_plan import encode_manifest
+from engine.images.core.platform import parse_platform
+from engine.images.core.pull_plan import choose_manifest
+from engine.images.core.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import generate_local_manifest, get_manifest, read_index
 from engine.images.record import ImageRecord

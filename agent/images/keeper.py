@@ -10,7 +10,7 @@ import structlog
 
 from agent.images.pull import PeerPuller
 from agent.link.link import Link
-from engine.core.images.platform import format_platform
+from engine.images.core.platform import format_platform
 from engine.images.env import ImagesEnv
 from engine.images.retention import get_retention_name, release_retention_tags, retain
 from protos import calls

@@ -18,7 +18,7 @@ from agent.images.sources import SourceSearch, UnreachablePeers
 from agent.images.tracker_client import TrackerClient
 from agent.images.wire import ImageDocuments
 from agent.peers.client import PeerFailed
-from engine.core.images.platform import format_platform, parse_platform
+from engine.images.core.platform import format_platform, parse_platform
 from engine.images.env import ImagesEnv
 from engine.images.fetch import download_blob
 from engine.images.pull import PullRequest, pull_resolved

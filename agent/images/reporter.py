@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final, Never
 
 from agent.link.link import Link
-from engine.core.images.platform import format_platform
+from engine.images.core.platform import format_platform
 from engine.images.retention import get_cluster_digest
 from engine.images.store import ImageStore
 from protos import calls

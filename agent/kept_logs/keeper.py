@@ -21,7 +21,7 @@ from agent.kept_logs.core.retention import (
 from agent.kept_logs.core.task_log import TaskLog
 from agent.kept_logs.store import KeptLogStore
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_options import is_readable
+from engine.logs.core.log_options import is_readable
 from engine.settings import LiveSettings
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.clock import Clock

@@ -23,11 +23,11 @@ from msgspec.structs import replace
 from agent.executor.core.task_to_container import LABEL_PREFIX
 from agent.executor.interface import ContainerLogChunk
 from agent.kept_logs.core.task_log import TaskLog
-from engine.adapters.logs.log_segments import Segment
-from engine.core.logs.line_filter import LineFilter, PositionTracker, TailFinder
-from engine.core.logs.log_renderer import PREFIX_BYTES, record_timestamp
-from engine.core.logs.log_tail import find_tail_offset
 from engine.core.timestamps import format_utc
+from engine.logs.adapters.log_segments import Segment
+from engine.logs.core.line_filter import LineFilter, PositionTracker, TailFinder
+from engine.logs.core.log_renderer import PREFIX_BYTES, record_timestamp
+from engine.logs.core.log_tail import find_tail_offset
 from skep.api.frames import Stream, pack_frame
 from skep.api.types.logs import LogOptions
 

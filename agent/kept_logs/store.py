@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from agent.kept_logs.core.retention import StoredLog
 from agent.kept_logs.core.task_log import FORMAT_VERSION, TaskLog
-from engine.adapters.logs.log_segments import (
+from engine.logs.adapters.log_segments import (
     Segment,
     list_rotated_files,
     open_segment,

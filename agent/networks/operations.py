@@ -24,9 +24,9 @@ from agent.swarm.core.swarm_status import (
 )
 from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from engine.access.networks import NetworkGuard
-from engine.core.networks.network_filters import matches
-from engine.core.networks.network_options import DRIVERS, find_unknown_options, parse_options
 from engine.networks import swarm_scope
+from engine.networks.core.network_filters import matches
+from engine.networks.core.network_options import DRIVERS, find_unknown_options, parse_options
 from engine.networks.create import NetworkExists, create, requires_plugin
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import inspect, list_networks

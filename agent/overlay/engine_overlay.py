@@ -13,11 +13,11 @@ import structlog
 from agent.host.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
 from agent.overlay.sync import OverlaySync
-from engine.core.overlay.addressing import TunnelAddressing
 from engine.networks import swarm_scope
 from engine.networks.record import SWARM, NetworkRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.connections import CountingState, count_connections, stop_counting_host
+from engine.overlay.core.addressing import TunnelAddressing
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows, reset_zero_weight_connections

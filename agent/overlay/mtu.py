@@ -18,9 +18,9 @@ from msgspec.structs import replace
 
 from agent.host.core.addresses import Interface
 from agent.wireguard.device import WireGuardDevice
-from engine.core.overlay.addressing import TunnelAddressing
-from engine.core.overlay.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.networks.record import NetworkRecord
+from engine.overlay.core.addressing import TunnelAddressing
+from engine.overlay.core.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.path_mtu import get_inner_mtu, get_route_mtu, set_link_mtu

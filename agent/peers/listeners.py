@@ -9,7 +9,7 @@ from typing import Final
 
 import structlog
 
-from engine.core.overlay.addressing import TunnelAddressing
+from engine.overlay.core.addressing import TunnelAddressing
 from skep.api.types.wireguard import WireGuardPhase, is_wireguard_address
 
 log = structlog.get_logger(__name__)

@@ -16,7 +16,7 @@ from msgspec import Struct
 from agent.peers.listeners import PeerListeners
 from agent.peers.wire import decode_message, read_frame
 from agent.swarm.ports.certificates import Certificates
-from engine.core.overlay.addressing import TunnelAddressing
+from engine.overlay.core.addressing import TunnelAddressing
 from skep.api.errors import SkepError
 from skep.api.types.cluster_images import PeerEndpoint
 from skep.api.types.node_health import NodeProblem

@@ -24,7 +24,7 @@ from agent.rootless.core.prerequisites import (
 from agent.startup.core import requirements
 from agent.startup.programs import detect_programs
 from agent.startup.remapping import find_free_range, parse_subordinate_ids
-from engine.adapters.network.sysctl import read_sysctl
+from engine.networks.adapters.sysctl import read_sysctl
 from skep.api.errors import Unsupported
 
 ROOTLESSKIT = ("rootlesskit", "--subid-source=static")

@@ -29,10 +29,10 @@ import msgspec
 from agent.own_program import build_command
 from agent.rootless.config import SOURCE_VARIABLE, ConfigSource, locate_config, read_rootless_config
 from agent.rootless.host import ROOTLESSKIT, check_file_system, check_host, reject_root, try_command
-from engine.adapters.runtime.cgroup import MOUNT, is_unified
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.rootless.core.limits import NoCgroups
 from engine.rootless.host_sockets import serve_request
+from engine.runtime.adapters.cgroup import MOUNT, is_unified
 from skep.api.errors import Conflict, Internal
 from skep.process import linux
 

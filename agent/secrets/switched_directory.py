@@ -22,7 +22,7 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 
 from agent.executor.core.task_files import TaskFile, TaskFileMount
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.api.labels.change_mode import RESERVED_PREFIX, SECRETS_DIR, split_target
 
 _CURRENT_LINK = f"{RESERVED_PREFIX}data"

@@ -17,7 +17,7 @@ from agent.executor.core.task_files import TaskFile, TaskFileMount
 from agent.secrets.switched_directory import SwitchedDirectory, write_file
 from engine.adapters.mounts import mount_private_tmpfs
 from engine.adapters.volume_mount import is_mounted, unmount_all
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.api.errors import Internal
 from skep.process.atomic_files import replace_file
 from skep.process.tasks import finish_in_thread

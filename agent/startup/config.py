@@ -22,7 +22,7 @@ from agent.startup.engine_settings import (
 from agent.startup.options import KEYS, DaemonOptions, ProxyOptions
 from agent.startup.origin import NEW_ORIGIN, Origin, read_origin
 from agent.startup.tls import choose_tls
-from engine.core.runtime.seccomp import parse_profile
+from engine.runtime.core.seccomp import parse_profile
 from engine.settings import Settings
 from skep.api.auto_unlock import AutoUnlockSettings
 from skep.api.errors import InvalidArgument

@@ -18,8 +18,8 @@ from agent.startup.core.generic_resources import parse_generic_resources
 from agent.startup.image_gc_options import to_image_gc_settings
 from agent.startup.kept_log_options import to_kept_log_settings
 from agent.startup.options import DaemonOptions
-from engine.core.logs.log_drivers import REMOTE_DRIVERS
-from engine.core.logs.log_options import check_log_config
+from engine.logs.core.log_drivers import REMOTE_DRIVERS
+from engine.logs.core.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
 from skep.api.data_root import DOCKER_PATHS_VARIABLE
 from skep.api.errors import InvalidArgument, SkepError

@@ -11,7 +11,7 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from engine.core.runtime.id_maps import IdMap, IdMaps
+from engine.core.id_maps import IdMap, IdMaps
 from engine.settings import Settings
 from skep.api.errors import SkepError
 

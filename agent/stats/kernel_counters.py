@@ -12,8 +12,8 @@ from msgspec import Struct
 from agent.executor.core.task_to_container import LABEL_PREFIX
 from agent.stats.core import usage
 from agent.stats.core.usage import CounterReading, TaskCounters, UsageCounters
-from engine.adapters.runtime.stats_files import parse_counter_paths
 from engine.containers.record import ContainerRecord
+from engine.runtime.adapters.stats_files import parse_counter_paths
 from skep.process.clock import Clock
 
 _TASK_ID_LABEL = f"{LABEL_PREFIX}task.id"

@@ -28,6 +28,7 @@ from agent.images.pull import PeerPuller
 from agent.tasks.start_queues import StartQueues
 from engine.access.tasks import create_admission, select_task_images
 from engine.containers.api_socket import remount_limited_socket
+from engine.containers.core.health import HealthStatus, build_probe
 from engine.containers.create import create
 from engine.containers.env import ContainersEnv
 from engine.containers.exclusive_mounts import explain_outside_writer
@@ -36,12 +37,11 @@ from engine.containers.remove import remove
 from engine.containers.start import start
 from engine.containers.stop import send_signal, stop
 from engine.containers.wait import wait
-from engine.core.containers.health import HealthStatus, build_probe
-from engine.core.runtime.mount_points import HiddenFile
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
 from engine.rootless import host_ports
+from engine.runtime.core.mount_points import HiddenFile
 from engine.volumes.create import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.mount import has_plugin_mounts

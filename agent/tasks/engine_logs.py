@@ -13,9 +13,9 @@ from agent.kept_logs.operations import KeptLogsEnv, read_logs
 from engine.containers.env import ContainersEnv
 from engine.containers.logs import build_details_prefix, check_readable, open_log
 from engine.containers.record import ContainerRecord
-from engine.core.logs.line_filter import FilteredRenderer, LineFilter, TailFinder
-from engine.core.logs.log_renderer import LogQuery, LogRenderer
-from engine.core.logs.partial_lines import MAX_LINE_BYTES
+from engine.logs.core.line_filter import FilteredRenderer, LineFilter, TailFinder
+from engine.logs.core.log_renderer import LogQuery, LogRenderer
+from engine.logs.core.partial_lines import MAX_LINE_BYTES
 from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from starlette.types import ASGIApp
 
-from engine.core.runtime.docker_paths import LIMITED_SOCKET_SUFFIX
+from engine.runtime.core.docker_paths import LIMITED_SOCKET_SUFFIX
 from skep.api.access.principal import Principal
 from skep.api.errors import Internal
 from skep.api.http.app import build_default_headers

@@ -11,8 +11,8 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from engine.containers.env import ContainersEnv
-from engine.core.logs.log_options import is_plugin_driver
 from engine.core.volume import DRIVER
+from engine.logs.core.log_options import is_plugin_driver
 from skep.api.types.containers import HostConfig, Mount
 
 MAX_CONCURRENT_STARTS: Final = 8

@@ -15,8 +15,8 @@ import msgspec
 import structlog
 from google.protobuf.message import Message
 
-from engine.plugins.file_system import access_files
 from engine.ports.plugins import Plugin, Plugins
+from engine.volumes.plugins.file_system import access_files
 from protos.csi import csi_pb2 as csi
 from protos.csi.capability import to_capability
 from skep.api.errors import Internal, SkepError

@@ -23,13 +23,13 @@ from engine.access.references import check_held_references
 from engine.containers.confinement import check_endpoint, confine, drop_compose_alias
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.links import parse_links
-from engine.core.runtime.mount_points import list_volumes_from_names
-from engine.core.runtime.mount_record import MountRecord
+from engine.containers.security.core.labels import PRIVATE, get_relabel_mode
+from engine.core.links import parse_links
 from engine.images.access.views import restrict_to_container
 from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord
-from engine.security.core.labels import PRIVATE, get_relabel_mode
+from engine.runtime.core.mount_points import list_volumes_from_names
+from engine.runtime.core.mount_record import MountRecord
 from skep.api.access.fields.references import ListedKind, check_name_unlisted, check_reference
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import AdminRequired, Requirement, Rights

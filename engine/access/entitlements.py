@@ -17,12 +17,12 @@ from engine.access.core.fields import (
     list_resolved_mount_requirements,
 )
 from engine.containers.cgroups import default_cgroupns_mode
+from engine.containers.core.create_checks import joined_container
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.create_checks import joined_container
-from engine.core.runtime.oci_security import READONLY_PATHS, SecurityOptions, masked_paths
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.networks.record import NetworkRecord
+from engine.runtime.core.oci_security import READONLY_PATHS, SecurityOptions, masked_paths
 from engine.volumes.record import VolumeRecord
 from skep.api.access.fields.mounts import is_bind_volume, list_volume_requirements
 from skep.api.access.fields.networks import SUBINTERFACE_DRIVERS

@@ -23,10 +23,10 @@ from engine.containers.confinement import confine
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.owners import STACK_LABELS
-from engine.core.runtime.mount_record import MountRecord
 from engine.core.volume import is_plugin
 from engine.images.access.views import restrict_to_task
 from engine.images.env import ImagesEnv
+from engine.runtime.core.mount_record import MountRecord
 from skep.api.access.fields.mounts import list_target_requirements
 from skep.api.access.fields.references import check_reference
 from skep.api.access.scopes import ScopeIndex, build_implied_scope

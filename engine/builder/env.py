@@ -22,12 +22,12 @@ from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import host_gateway
 from engine.containers.tracker import ContainerTracker
 from engine.containers.user_namespace import get_export_id_maps
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
-from engine.ports.archiver import Archiver
-from engine.ports.container_files import PinnedPaths
+from engine.runtime.ports.archiver import Archiver
 from engine.settings import LiveSettings
+from engine.volumes.ports.container_files import PinnedPaths
 from skep.api.access.unrestricted import Unrestricted
 from skep.process.clock import Clock
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from engine.adapters.images.disk_usage import measure_usage
 from engine.adapters.trash import Trash
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
+from engine.images.adapters.disk_usage import measure_usage
 from skep.api.errors import Internal, SkepError
 from skep.process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
 from skep.process.streams import send

@@ -9,14 +9,14 @@ import structlog
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.docker_paths import (
+from engine.runtime.core.docker_paths import (
     format_other_engine_warning,
     is_docker_socket,
     is_limited_socket,
     may_be_api_socket,
     redirect_socket_mount,
 )
-from engine.core.runtime.mount_record import MountRecord
+from engine.runtime.core.mount_record import MountRecord
 from skep.api.errors import Internal
 
 log = structlog.get_logger(__name__)

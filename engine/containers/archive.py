@@ -14,7 +14,7 @@ from engine.containers.events import publish_event
 from engine.containers.oci_spec import lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.rootfs_view import RootfsStream, read_and_keep_mounted, rootfs_view
-from engine.core.containers.container_path import (
+from engine.core.container_path import (
     ContainerPathNotFound,
     PathNotFound,
     RootfsReadOnly,
@@ -23,7 +23,7 @@ from engine.core.containers.container_path import (
     base_name,
     encode_stat_header,
 )
-from engine.ports.archiver import ExtractRequest, FileInfo
+from engine.runtime.ports.archiver import ExtractRequest, FileInfo
 from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)

@@ -10,6 +10,8 @@ from typing import Any
 import structlog
 from msgspec import Struct
 
+from engine.containers.core.container_state import Status
+from engine.containers.core.detach_keys import parse_detach_keys
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.logs import check_readable, open_log
@@ -22,10 +24,8 @@ from engine.containers.stdio import (
     read_output,
 )
 from engine.containers.tracker import OpenStream, TrackedContainer
-from engine.core.containers.container_state import Status
-from engine.core.containers.detach_keys import parse_detach_keys
-from engine.core.logs.log_renderer import LogQuery
-from engine.ports.runtime import MonitorStream
+from engine.logs.core.log_renderer import LogQuery
+from engine.runtime.ports.runtime import MonitorStream
 from skep.api.errors import Conflict
 from skep.api.http.hijack import Duplex
 from skep.process.tasks import wait_first

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from engine.containers.env import ContainersEnv
-from engine.core.runtime.oci_spec import cgroups_path
-from engine.core.runtime.slices import SliceNotActive, choose_cgroup_driver, is_slice, slice_path
 from engine.rootless.core import limits as rootless_limits
+from engine.runtime.core.oci_spec import cgroups_path
+from engine.runtime.core.slices import SliceNotActive, choose_cgroup_driver, is_slice, slice_path
 from engine.settings import RuntimeBinary
 from skep.api.types.containers import HostConfig
 

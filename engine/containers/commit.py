@@ -8,16 +8,16 @@ from dataclasses import dataclass
 
 import structlog
 
+from engine.containers.core.container_state import Status
+from engine.containers.core.merge import merge
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.pause import pause, unpause
 from engine.containers.record import ContainerRecord
 from engine.containers.rootfs_view import ensure_working_directory
 from engine.containers.user_namespace import get_export_id_maps
-from engine.core.containers.container_state import Status
-from engine.core.containers.merge import merge
 from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
-from engine.ports.archiver import LayerPaths
+from engine.runtime.ports.archiver import LayerPaths
 from skep.api.errors import SkepError
 from skep.api.types.containers import ContainerConfig, FilesystemChange
 from skep.process.tasks import run_to_completion

@@ -13,11 +13,11 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from engine.containers.core.names import is_random_name
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.scope_bridges import BRIDGE_SUFFIX, assign_bridges
-from engine.core.containers.links import parse_links
-from engine.core.containers.names import is_random_name
+from engine.core.links import parse_links
 from engine.networks.connect import ensure_network_known
 from engine.networks.create import NetworkExists
 from engine.networks.create import create as create_network

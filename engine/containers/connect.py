@@ -7,6 +7,8 @@ from collections.abc import Mapping
 import structlog
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import Status
+from engine.containers.core.create_checks import joined_container
 from engine.containers.endpoints import list_endpoint_warnings
 from engine.containers.env import ContainersEnv
 from engine.containers.network_changes import (
@@ -15,8 +17,6 @@ from engine.containers.network_changes import (
     sync_record_with_sandbox,
 )
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import Status
-from engine.core.containers.create_checks import joined_container
 from engine.networks.connect import connect as plug
 from engine.networks.connect import disconnect as unplug
 from engine.networks.connect import ensure_network_known

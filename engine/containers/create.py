@@ -11,20 +11,20 @@ from typing import Protocol
 import structlog
 from msgspec.structs import replace
 
+from engine.containers.core.names import check_name, random_name
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.new_record import build_record
 from engine.containers.record import ContainerRecord
 from engine.containers.scope_bridges import assign_bridges
 from engine.containers.store import NameInUse
-from engine.core.containers.names import check_name, random_name
-from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.owners import find_labelled_stack
-from engine.core.runtime.mount_points import HiddenFile, add_hidden_file_mounts
-from engine.core.runtime.mount_record import MountRecord
+from engine.images.core.platform import format_platform, matches_platform, parse_platform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
+from engine.runtime.core.mount_points import HiddenFile, add_hidden_file_mounts
+from engine.runtime.core.mount_record import MountRecord
 from engine.volumes.create import create as create_volume
 from engine.volumes.mount import acquire, release
 from engine.volumes.remove import remove as remove_volume

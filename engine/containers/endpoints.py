@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from engine.containers.core.create_checks import joined_container
+from engine.containers.core.ignored_options import list_ignored_endpoint_options
 from engine.containers.env import ContainersEnv
-from engine.core.containers.create_checks import joined_container
-from engine.core.containers.ignored_options import list_ignored_endpoint_options
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.endpoint import check_endpoint_settings, check_link_local_addresses
 from engine.networks.record import LOCAL

@@ -8,25 +8,25 @@ from typing import TYPE_CHECKING, Protocol
 
 from engine.containers.record import ContainerRecord
 from engine.containers.scopes import NodeScopes
+from engine.containers.security.apparmor import AppArmor
 from engine.containers.store import ContainerStore
 from engine.containers.tracker import ContainerTracker
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
+from engine.logs.ports import LogDelivery, LogFiles, LogRotator
 from engine.networks.env import NetworksEnv
-from engine.ports.archiver import Archiver
-from engine.ports.container_files import ContainerFiles, Rootfs
-from engine.ports.host import Kernel, ProcessLister, StatsFiles
-from engine.ports.logs import LogDelivery, LogFiles, LogRotator
 from engine.ports.plugins import Plugins
-from engine.ports.runtime import Bundles, Monitor, OciRuntime
-from engine.security.apparmor import AppArmor
+from engine.runtime.ports.archiver import Archiver
+from engine.runtime.ports.host import Kernel, ProcessLister, StatsFiles
+from engine.runtime.ports.runtime import Bundles, Monitor, OciRuntime
 from engine.settings import LiveSettings
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
+from engine.volumes.ports.container_files import ContainerFiles, Rootfs
 from skep.process.clock import Clock
 
 if TYPE_CHECKING:
-    from engine.security.selinux import SELinux
+    from engine.containers.security.selinux import SELinux
 
 
 class LogKeeper(Protocol):

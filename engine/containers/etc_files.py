@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from engine.containers.env import ContainersEnv
-from engine.containers.links import linked_hosts
-from engine.containers.record import ContainerRecord
-from engine.core.containers.create_checks import joined_container
-from engine.core.containers.etc_files import (
+from engine.containers.core.create_checks import joined_container
+from engine.containers.core.etc_files import (
     add_host_entries,
     build_hosts_file,
     build_resolv_conf,
     remove_host_entries,
     uses_only_systemd_stub,
 )
-from engine.core.networks.dns import ADDRESS
+from engine.containers.env import ContainersEnv
+from engine.containers.links import linked_hosts
+from engine.containers.record import ContainerRecord
+from engine.networks.core.dns import ADDRESS
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.sandbox import Sandbox
 from skep.api.types.networks import EndpointSettings

@@ -12,10 +12,10 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator
 
+from engine.containers.core.container_state import Status
+from engine.containers.core.restart import should_restart_at_boot
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import Status
-from engine.core.containers.restart import should_restart_at_boot
 from engine.core.owners import COMPOSE_PROJECT_LABEL
 from skep.api.errors import Conflict
 from skep.api.types.claims import EXCLUSIVE_LABEL, describe_data, describe_outside_writer

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from engine.containers.core.container_state import NotRunning, Status
+from engine.containers.core.detach_keys import parse_detach_keys
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_instance import ExecInstance, put_instance
@@ -9,11 +11,9 @@ from engine.containers.oci_spec import lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import list_secret_names, read_secret_env
 from engine.containers.teardown import get_runtime
-from engine.core.containers.container_state import NotRunning, Status
-from engine.core.containers.detach_keys import parse_detach_keys
-from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process
-from engine.core.runtime.users import ProcessUser
-from engine.ports.runtime import ExecSpec
+from engine.runtime.core.oci_spec import Namespaces, SpecInput, build_exec_process
+from engine.runtime.core.users import ProcessUser
+from engine.runtime.ports.runtime import ExecSpec
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_exec_id
 from skep.api.types.exec import ExecCreateRequest

@@ -8,8 +8,8 @@ from pathlib import Path
 from msgspec import UNSET, Struct, field
 from msgspec.structs import replace
 
+from engine.containers.core.exec_state import ExecEvent, ExecPhase, ExecState, advance
 from engine.containers.env import ContainersEnv
-from engine.core.containers.exec_state import ExecEvent, ExecPhase, ExecState, advance
 from skep.api.errors import NoSuchExec
 from skep.api.types.exec import ExecCreateRequest, ExecInspectResponse, ProcessConfig
 

@@ -8,6 +8,8 @@ from functools import partial
 
 import structlog
 
+from engine.containers.core.detach_keys import parse_detach_keys
+from engine.containers.core.exec_state import ExecEvent
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_can_exec, prepare_process, publish_exec_event
 from engine.containers.exec_instance import (
@@ -23,10 +25,8 @@ from engine.containers.stdio import (
     copy_streams,
     read_output,
 )
-from engine.core.containers.detach_keys import parse_detach_keys
-from engine.core.containers.exec_state import ExecEvent
-from engine.core.runtime.runtime_errors import RuntimeFailed
-from engine.ports.runtime import MonitoredProcess, MonitorStream
+from engine.runtime.core.runtime_errors import RuntimeFailed
+from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.errors import InvalidArgument, NoSuchExec, SkepError
 from skep.api.frames import Stream, pack_frame
 from skep.api.http.hijack import Duplex

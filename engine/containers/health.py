@@ -7,14 +7,8 @@ import asyncio
 import structlog
 from msgspec.structs import replace
 
-from engine.containers.env import ContainersEnv
-from engine.containers.events import publish_event
-from engine.containers.exec_create import prepare_process, publish_exec_event
-from engine.containers.exec_instance import ExecInstance
-from engine.containers.record import ContainerRecord
-from engine.containers.secret_env import read_secret_env
-from engine.core.containers.container_state import Status
-from engine.core.containers.health import (
+from engine.containers.core.container_state import Status
+from engine.containers.core.health import (
     NO_EXIT_CODE,
     HealthState,
     Probe,
@@ -25,8 +19,14 @@ from engine.core.containers.health import (
     timeout_message,
     truncate_output,
 )
-from engine.core.containers.secret_env import mask_values
-from engine.ports.runtime import MonitoredProcess, MonitorStream
+from engine.containers.core.secret_env import mask_values
+from engine.containers.env import ContainersEnv
+from engine.containers.events import publish_event
+from engine.containers.exec_create import prepare_process, publish_exec_event
+from engine.containers.exec_instance import ExecInstance
+from engine.containers.record import ContainerRecord
+from engine.containers.secret_env import read_secret_env
+from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.behavior_changes import EARLY_PROBES
 from skep.api.errors import SkepError
 from skep.api.ids import new_id

@@ -5,13 +5,13 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from engine.containers.cgroups import check_rootless_limits, resolve_cgroups_path
+from engine.containers.core.create_checks import check_userns_remap
+from engine.containers.core.etc_files import check_etc_entries
 from engine.containers.env import ContainersEnv
-from engine.core.containers.create_checks import check_userns_remap
-from engine.core.containers.etc_files import check_etc_entries
-from engine.core.networks.bindings import parse_port_requests
-from engine.core.runtime import capabilities
-from engine.core.runtime.oci_limits import check_limits
-from engine.core.runtime.oci_security import (
+from engine.networks.core.bindings import parse_port_requests
+from engine.runtime.core import capabilities
+from engine.runtime.core.oci_limits import check_limits
+from engine.runtime.core.oci_security import (
     masked_paths,
     parse_security_options,
     profile_warnings,

@@ -8,13 +8,13 @@ from contextlib import suppress
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import LifecycleState, Status
+from engine.containers.core.health import HealthState
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import get_log_path
 from engine.containers.record import ContainerRecord
 from engine.containers.render import published_ports, render_mount_points
-from engine.core.containers.container_state import LifecycleState, Status
-from engine.core.containers.health import HealthState
-from engine.core.containers.links import parse_links
+from engine.core.links import parse_links
 from skep.api.errors import SkepError
 from skep.api.ids import short_id
 from skep.api.types.containers import (

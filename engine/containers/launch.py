@@ -12,6 +12,8 @@ import structlog
 from msgspec.structs import replace
 
 from engine.containers.cgroups import with_cgroup_driver
+from engine.containers.core.container_state import LifecycleEvent, apply_event
+from engine.containers.core.health import HealthState, build_probe
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
@@ -28,11 +30,9 @@ from engine.containers.sandbox import build_placeholder_endpoints, open_network
 from engine.containers.secret_env import list_secret_names
 from engine.containers.teardown import get_runtime, teardown
 from engine.containers.tracker import TrackedContainer
-from engine.core.containers.container_state import LifecycleEvent, apply_event
-from engine.core.containers.health import HealthState, build_probe
-from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
-from engine.ports.runtime import CreateContainer, MonitoredProcess, MonitorSpec
+from engine.runtime.core.runtime_errors import RuntimeFailed
+from engine.runtime.ports.runtime import CreateContainer, MonitoredProcess, MonitorSpec
 from skep.api.errors import SkepError
 from skep.api.types.networks import EndpointSettings
 from skep.process.tasks import run_to_completion

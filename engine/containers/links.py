@@ -9,10 +9,10 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from engine.containers.core.create_checks import joined_container
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.create_checks import joined_container
-from engine.core.containers.links import (
+from engine.core.links import (
     build_link_environment,
     parse_links,
     split_link_name,

@@ -10,20 +10,20 @@ from functools import lru_cache
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from engine.containers.env import ContainersEnv
-from engine.containers.inspect import measure_sizes, render_endpoints
-from engine.containers.record import ContainerRecord
-from engine.containers.render import effective_network_mode, render_mount_points, render_ports
-from engine.containers.tracker import CachedSummary
-from engine.core.containers.container_filters import (
+from engine.containers.core.container_filters import (
     ContainerFilters,
     FilterAttributes,
     check_list_filters,
     includes_stopped,
     matches,
 )
-from engine.core.containers.container_state import Status, status_text
-from engine.core.containers.links import parse_links
+from engine.containers.core.container_state import Status, status_text
+from engine.containers.env import ContainersEnv
+from engine.containers.inspect import measure_sizes, render_endpoints
+from engine.containers.record import ContainerRecord
+from engine.containers.render import effective_network_mode, render_mount_points, render_ports
+from engine.containers.tracker import CachedSummary
+from engine.core.links import parse_links
 from skep.api.access.image_namespaces import split_namespace
 from skep.api.errors import SkepError
 from skep.api.references import parse_normalized

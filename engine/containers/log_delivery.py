@@ -22,11 +22,11 @@ from engine.containers import log_plugins
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import build_log_source
 from engine.containers.record import ContainerRecord
-from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine
-from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineEncoder
-from engine.core.logs.log_options import is_plugin_driver
-from engine.core.logs.log_source import LogSource
-from engine.ports.logs import FilePosition, LogConnection, LogCursor, LogDelivery, LogDestination
+from engine.logs.core.line_reader import BufferedOutput, LineReader, LogLine
+from engine.logs.core.log_drivers import REMOTE_DRIVERS, LineEncoder
+from engine.logs.core.log_options import is_plugin_driver
+from engine.logs.core.log_source import LogSource
+from engine.logs.ports import FilePosition, LogConnection, LogCursor, LogDelivery, LogDestination
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.containers import LogConfig
 from skep.process.backoff import Backoff

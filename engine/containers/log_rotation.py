@@ -14,8 +14,8 @@ import structlog
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_options import Rotation, parse_rotation
-from engine.ports.runtime import MonitoredProcess
+from engine.logs.core.log_options import Rotation, parse_rotation
+from engine.runtime.ports.runtime import MonitoredProcess
 from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)

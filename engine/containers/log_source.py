@@ -8,9 +8,9 @@ import structlog
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_source import LogSource, extra_attributes
-from engine.core.logs.log_tag import InvalidTag, TagContext, expand_tag
 from engine.core.timestamps import format_utc
+from engine.logs.core.log_source import LogSource, extra_attributes
+from engine.logs.core.log_tag import InvalidTag, TagContext, expand_tag
 from skep.api.ids import short_id
 
 log = structlog.get_logger(__name__)

@@ -14,10 +14,10 @@ from engine.containers import log_plugins
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_options import is_plugin_driver, is_readable
-from engine.core.logs.log_renderer import LogQuery, LogRenderer
-from engine.core.logs.log_source import format_log_details
-from engine.ports.logs import LogCursor
+from engine.logs.core.log_options import is_plugin_driver, is_readable
+from engine.logs.core.log_renderer import LogQuery, LogRenderer
+from engine.logs.core.log_source import format_log_details
+from engine.logs.ports import LogCursor
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.process.notifier import ValueNotifier
 from skep.process.times import SECOND_NS

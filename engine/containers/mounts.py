@@ -6,7 +6,7 @@ from pathlib import Path
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.mount_record import MountRecord
+from engine.runtime.core.mount_record import MountRecord
 from engine.volumes.env import mountpoint
 from engine.volumes.mount import copy_up
 from engine.volumes.mount import mount as mount_volume

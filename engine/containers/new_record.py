@@ -10,6 +10,10 @@ from msgspec.structs import replace
 
 from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.cgroups import default_cgroupns_mode
+from engine.containers.core import create_checks
+from engine.containers.core.container_state import LifecycleState
+from engine.containers.core.ignored_options import list_ignored_options
+from engine.containers.core.merge import command_line, merge
 from engine.containers.endpoints import (
     list_endpoint_warnings,
     requests_only_none,
@@ -21,23 +25,19 @@ from engine.containers.links import resolve_link_targets
 from engine.containers.log_delivery import check_log_driver
 from engine.containers.log_source import render_tag
 from engine.containers.record import ContainerRecord
-from engine.core.containers import create_checks
-from engine.core.containers.container_state import LifecycleState
-from engine.core.containers.ignored_options import list_ignored_options
-from engine.core.containers.merge import command_line, merge
-from engine.core.runtime import docker_paths
-from engine.core.runtime.docker_paths import is_limited_socket
-from engine.core.runtime.environment import check_cwd
-from engine.core.runtime.mount_points import list_volumes_from_names, plan_mounts
-from engine.core.runtime.mount_record import (
+from engine.images.record import ImageRecord
+from engine.images.select_platform import describe_manifest
+from engine.networks.publish import may_publish
+from engine.runtime.core import docker_paths
+from engine.runtime.core.docker_paths import is_limited_socket
+from engine.runtime.core.environment import check_cwd
+from engine.runtime.core.mount_points import list_volumes_from_names, plan_mounts
+from engine.runtime.core.mount_record import (
     MountRecord,
     check_data_root_propagation,
     with_data_root_propagation,
     with_shallow_read_only,
 )
-from engine.images.record import ImageRecord
-from engine.images.select_platform import describe_manifest
-from engine.networks.publish import may_publish
 from skep.api.errors import InvalidArgument, NoSuchContainer, NoSuchImage
 from skep.api.ids import new_id, short_id
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig

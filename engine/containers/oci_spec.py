@@ -11,6 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from engine.containers.cgroups import resolve_cgroups_path
+from engine.containers.core.create_checks import joined_container
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import find_network_owner, get_etc_paths
 from engine.containers.links import with_link_environment
@@ -18,16 +19,15 @@ from engine.containers.mounts import get_mount_label, pin_init, resolve_sources
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import read_secret_env
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
-from engine.core.containers.create_checks import joined_container
-from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, collect_edits, select_devices
-from engine.core.runtime.environment import check_cwd, merge_env
-from engine.core.runtime.kernel_features import Device
-from engine.core.runtime.mount_record import MountRecord
-from engine.core.runtime.oci_limits import block_device_paths
-from engine.core.runtime.oci_mounts import SpecMount
-from engine.core.runtime.oci_spec import HOST, Namespaces, SpecInput, build_spec
-from engine.core.runtime.users import ProcessUser, resolve_user
 from engine.networks.sandbox import Sandbox
+from engine.runtime.core.cdi import DeviceNode, Edits, apply_edits, collect_edits, select_devices
+from engine.runtime.core.environment import check_cwd, merge_env
+from engine.runtime.core.kernel_features import Device
+from engine.runtime.core.mount_record import MountRecord
+from engine.runtime.core.oci_limits import block_device_paths
+from engine.runtime.core.oci_mounts import SpecMount
+from engine.runtime.core.oci_spec import HOST, Namespaces, SpecInput, build_spec
+from engine.runtime.core.users import ProcessUser, resolve_user
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.containers import HostConfig
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import LifecycleEvent, apply_event
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.teardown import get_runtime
-from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.rootless.core import limits as rootless_limits
 
 

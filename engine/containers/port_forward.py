@@ -12,8 +12,8 @@ import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from engine.containers.core.container_state import NotRunning
 from engine.containers.env import ContainersEnv
-from engine.core.containers.container_state import NotRunning
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.frames import Stream, pack_frame
 from skep.api.http.hijack import Duplex

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from engine.core.containers.container_state import LifecycleState
-from engine.core.containers.health import HealthState
-from engine.core.runtime.mount_record import MountRecord
+from engine.containers.core.container_state import LifecycleState
+from engine.containers.core.health import HealthState
+from engine.runtime.core.mount_record import MountRecord
 from skep.api.types.containers import ContainerConfig, HostConfig
 from skep.api.types.networks import EndpointSettings, PortBinding
 from skep.registry.core.manifest import Descriptor

@@ -11,11 +11,11 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import LifecycleEvent, apply_event
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.log_delivery import finish_delivery
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.volumes.mount import release
 from engine.volumes.mount import unmount as unmount_volume
 from engine.volumes.remove import remove as remove_volume

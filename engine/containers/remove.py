@@ -8,12 +8,12 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
+from engine.containers.core.container_filters import check_prune_filters
+from engine.containers.core.container_state import LifecycleEvent, apply_event, transition_error
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import delete_files, unregister
 from engine.containers.stop import terminate
-from engine.core.containers.container_filters import check_prune_filters
-from engine.core.containers.container_state import LifecycleEvent, apply_event, transition_error
 from engine.core.timestamps import parse_until
 from skep.api.errors import Conflict, NoSuchContainer, SkepError
 from skep.api.filters import passes_label_filters

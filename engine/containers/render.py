@@ -6,7 +6,7 @@ from msgspec import UNSET
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.mount_record import MountRecord
+from engine.runtime.core.mount_record import MountRecord
 from engine.volumes.env import find_source
 from skep.api.mount_targets import clean_target
 from skep.api.types.containers import MountPoint, Port

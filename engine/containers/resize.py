@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
+from engine.containers.core.container_state import NotRunning
+from engine.containers.core.exec_state import ExecPhase
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_instance import get_instance
-from engine.core.containers.container_state import NotRunning
-from engine.core.containers.exec_state import ExecPhase
 from skep.api.errors import Conflict, Expired, InvalidArgument
 
 MAX_DIMENSION = 0xFFFF

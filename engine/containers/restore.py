@@ -14,6 +14,8 @@ import structlog
 from msgspec.structs import replace
 
 from engine.containers.api_socket import remount_api_sockets
+from engine.containers.core.container_state import Status
+from engine.containers.core.restart import should_restart_at_boot
 from engine.containers.env import ContainersEnv
 from engine.containers.log_delivery import start_delivery
 from engine.containers.network_changes import remove_unrecorded_endpoints
@@ -28,11 +30,9 @@ from engine.containers.supervise import (
     supervise,
 )
 from engine.containers.teardown import teardown
-from engine.core.containers.container_state import Status
-from engine.core.containers.restart import should_restart_at_boot
 from engine.core.owners import find_labelled_stack
 from engine.networks.restore import restore as restore_networks
-from engine.ports.runtime import MonitoredProcess, MonitorExit
+from engine.runtime.ports.runtime import MonitoredProcess, MonitorExit
 from engine.settings import RuntimeBinary
 from engine.volumes.mount import acquire
 from engine.volumes.mount import mount as mount_volume

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TypeVar
 
+from engine.containers.core.container_state import Status
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import get_etc_paths
 from engine.containers.mounts import (
@@ -18,8 +19,13 @@ from engine.containers.mounts import (
 from engine.containers.oci_spec import add_initial_files
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import get_export_id_maps, get_id_maps
-from engine.core.containers.container_state import Status
-from engine.ports.archiver import BindMount, ByteStream, RootfsView, RunningRootfs, StoppedRootfs
+from engine.runtime.ports.archiver import (
+    BindMount,
+    ByteStream,
+    RootfsView,
+    RunningRootfs,
+    StoppedRootfs,
+)
 from engine.volumes.mount import unmount as unmount_volume
 from skep.api.errors import Conflict, NoSuchContainer, SkepError
 from skep.process.tasks import run_to_completion

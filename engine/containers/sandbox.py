@@ -6,15 +6,15 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from engine.containers import confinement
+from engine.containers.core.create_checks import joined_container
+from engine.containers.core.etc_files import nameservers
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
-from engine.core.containers.create_checks import joined_container
-from engine.core.containers.etc_files import nameservers
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.open_sandbox import open_sandbox
+from engine.networks.ports.network import UserNamespace
 from engine.networks.sandbox import Sandbox, SandboxRequest
-from engine.ports.network import UserNamespace
 from engine.settings import NO_BRIDGE
 from skep.api.errors import Conflict
 from skep.api.ids import new_id

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 
+from engine.containers.core.container_state import LifecycleEvent, next_status
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.launch import launch
@@ -11,7 +12,6 @@ from engine.containers.log_delivery import prepare_delivery
 from engine.containers.removal import auto_remove
 from engine.containers.stop import stop
 from engine.containers.supervise import supervise
-from engine.core.containers.container_state import LifecycleEvent, next_status
 from skep.api.errors import NotModified
 from skep.process.tasks import run_to_completion
 

@@ -6,10 +6,10 @@ from collections.abc import AsyncGenerator
 
 from msgspec import UNSET
 
+from engine.containers.core.create_checks import joined_container
+from engine.containers.core.stats import StatsSample, parse_sample
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.create_checks import joined_container
-from engine.core.containers.stats import StatsSample, parse_sample
 from skep.api.errors import SkepError
 from skep.api.types.stats import ContainerStatsResponse, CpuStats
 from skep.process.times import ZERO_TIME, to_api_time

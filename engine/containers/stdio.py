@@ -8,8 +8,8 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from engine.core.containers.detach_keys import DetachFilter
-from engine.ports.runtime import MonitorStream
+from engine.containers.core.detach_keys import DetachFilter
+from engine.runtime.ports.runtime import MonitorStream
 from skep.api.frames import Stream, frame_header
 from skep.api.http.hijack import Duplex
 

@@ -7,12 +7,12 @@ import asyncio
 import structlog
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import LifecycleEvent, Status, apply_event
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
-from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
-from engine.core.runtime.runtime_errors import RuntimeFailed
+from engine.runtime.core.runtime_errors import RuntimeFailed
 from skep.api.errors import Conflict, Expired, Internal, NotModified
 from skep.api.signals import KILL, TERM, parse_signal
 

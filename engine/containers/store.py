@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import msgspec
 
+from engine.containers.core.container_state import Status
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import Status
-from engine.core.containers.links import parse_links, split_link_name
+from engine.core.links import parse_links, split_link_name
 from engine.core.owners import Stacks
 from engine.ports.records import RecordChange, Records
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -10,6 +10,9 @@ from pathlib import Path
 import structlog
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import LifecycleEvent, Status, apply_event
+from engine.containers.core.health import health_after_exit
+from engine.containers.core.restart import back_off_s, resets_back_off, should_restart
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.health import watch_health
@@ -21,11 +24,8 @@ from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove
 from engine.containers.teardown import get_runtime, teardown
 from engine.containers.tracker import RETENTION_S, RecentExit, TrackedContainer
-from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
-from engine.core.containers.health import health_after_exit
-from engine.core.containers.restart import back_off_s, resets_back_off, should_restart
 from engine.networks.close_sandbox import publish_disconnect_events
-from engine.ports.runtime import MonitoredProcess, MonitorExit
+from engine.runtime.ports.runtime import MonitoredProcess, MonitorExit
 from skep.api.errors import SkepError, Unavailable
 from skep.process.times import SECOND_NS
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import shlex
 
+from engine.containers.core.container_state import NotRunning, Status
+from engine.containers.core.secret_env import check_process_table
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.secret_env import list_secret_names
-from engine.core.containers.container_state import NotRunning, Status
-from engine.core.containers.process_table import ProcessTable, check_ps_arguments, select_processes
-from engine.core.containers.secret_env import check_process_table
+from engine.core.process_table import ProcessTable, check_ps_arguments, select_processes
 from skep.api.errors import Conflict, InvalidArgument
 
 DEFAULT_PS_ARGUMENTS = "-ef"

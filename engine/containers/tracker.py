@@ -12,9 +12,9 @@ import structlog
 from msgspec import Struct
 
 from engine.containers.record import ContainerRecord
-from engine.ports.host import CounterFiles, StatsFiles, StatsTarget
-from engine.ports.logs import LogConnection, LogCursor
-from engine.ports.runtime import MonitoredProcess, MonitorStream
+from engine.logs.ports import LogConnection, LogCursor
+from engine.runtime.ports.host import CounterFiles, StatsFiles, StatsTarget
+from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.types.containers import ContainerInspectResponse, ContainerSummary
 from skep.process.notifier import ValueNotifier
 

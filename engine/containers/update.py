@@ -6,20 +6,20 @@ import structlog
 from msgspec.structs import replace
 
 from engine.containers.cgroups import check_rootless_limits
+from engine.containers.core import restart
+from engine.containers.core.container_state import Status
+from engine.containers.core.names import check_name
+from engine.containers.core.update import apply_update, list_ignored_changes
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.oci_spec import lookup_block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
-from engine.core.containers import restart
-from engine.core.containers.container_state import Status
-from engine.core.containers.links import with_renamed_target
-from engine.core.containers.names import check_name
-from engine.core.containers.update import apply_update, list_ignored_changes
-from engine.core.runtime.block_limits import reset_removed_limits
-from engine.core.runtime.oci_limits import build_resources, check_limits
-from engine.core.runtime.runtime_errors import RuntimeFailed
+from engine.core.links import with_renamed_target
 from engine.networks.resolver import rename as rename_on_networks
+from engine.runtime.core.block_limits import reset_removed_limits
+from engine.runtime.core.oci_limits import build_resources, check_limits
+from engine.runtime.core.runtime_errors import RuntimeFailed
 from skep.api.errors import Conflict, Internal, InvalidArgument, SkepError
 from skep.api.types.containers import ContainerUpdateRequest, HostConfig
 

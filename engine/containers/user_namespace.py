@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from engine.containers.core.create_checks import joined_container
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.create_checks import joined_container
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.api.errors import Conflict
 
 

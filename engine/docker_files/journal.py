@@ -20,8 +20,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.logs.line_reader import BufferedOutput
-from engine.ports.logs import FilePosition
+from engine.logs.core.line_reader import BufferedOutput
+from engine.logs.ports import FilePosition
 
 _PENDING, _COMMITTED = ".pending", ".committed"
 _CHECKSUM_BYTES = 4

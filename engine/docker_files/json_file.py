@@ -11,10 +11,10 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from engine.adapters.logs.log_segments import compress, list_rotated_files, shift_files
-from engine.core.logs.log_options import Rotation
 from engine.docker_files import journal
 from engine.docker_files.journal import JournalEntry, open_file
+from engine.logs.adapters.log_segments import compress, list_rotated_files, shift_files
+from engine.logs.core.log_options import Rotation
 
 _MAX_APPEND_BYTES = 1 << 20
 

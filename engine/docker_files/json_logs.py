@@ -19,12 +19,12 @@ from engine.containers.env import ContainersEnv
 from engine.containers.inspect import render_container
 from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_options import parse_rotation
-from engine.core.logs.log_source import extra_attributes
 from engine.docker_files.core.formats import JsonLineEncoder, render_config
 from engine.docker_files.journal import JournalEntry
 from engine.docker_files.json_file import JsonLogFile
-from engine.ports.logs import LogCursor
+from engine.logs.core.log_options import parse_rotation
+from engine.logs.core.log_source import extra_attributes
+from engine.logs.ports import LogCursor
 from skep.process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
 
 log = structlog.get_logger(__name__)

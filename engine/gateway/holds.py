@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterable
 
 import structlog
 
-from engine.core.networks.nft_batch import delete_table_script
 from engine.gateway.core.tables import HOLD_TABLE, HOLD_TIMEOUT_S, Elements, build_hold_elements
 from engine.gateway.steering import list_client_sandboxes
+from engine.networks.core.nft_batch import delete_table_script
 from engine.networks.record import SandboxRecord
 from engine.overlay.env import OverlayEnv
-from engine.ports.overlay import NftTransaction
+from engine.overlay.ports.overlay import NftTransaction
 from skep.api.types.overlay import NetworkUpdate
 from skep.process.clock import Clock
 

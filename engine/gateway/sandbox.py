@@ -14,11 +14,11 @@ from engine.gateway.core.tables import ISOLATION_TABLE, OPEN_PORTS_TABLE
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect, disconnect
 from engine.networks.open_sandbox import open_sandbox
+from engine.networks.ports.flows import FlowKind
 from engine.networks.reconfigure import compute_default_routes
 from engine.networks.record import EndpointRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest
 from engine.overlay.env import OverlayEnv
-from engine.ports.flows import FlowKind
 from skep.api.addresses import get_ip_version
 from skep.api.errors import SkepError
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings

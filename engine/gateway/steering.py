@@ -11,8 +11,6 @@ from collections.abc import Collection, Iterable, Mapping
 
 import structlog
 
-from engine.core.networks.nft_batch import delete_table_script, parse_target
-from engine.core.overlay.overlay import format_differences
 from engine.gateway.core.tables import (
     CLIENT_TABLE,
     OPEN_PORTS_TABLE,
@@ -22,10 +20,12 @@ from engine.gateway.core.tables import (
     build_host_table,
 )
 from engine.gateway.sandbox import has_sandbox, sandbox_path
+from engine.networks.core.nft_batch import delete_table_script, parse_target
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SYSTEM_SANDBOXES
+from engine.overlay.core.overlay import format_differences
 from engine.overlay.env import OverlayEnv
-from engine.ports.overlay import NftTransaction
+from engine.overlay.ports.overlay import NftTransaction
 from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 from msgspec.structs import replace
 
-from engine.core.images.platform import normalize_platform
+from engine.images.core.platform import normalize_platform
 from engine.images.create_index import store_image_entry, store_index
 from engine.images.env import ImagesEnv
 from engine.images.manifests import read_index, read_stored_manifest

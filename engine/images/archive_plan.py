@@ -9,11 +9,11 @@ from dataclasses import dataclass
 import msgspec
 from msgspec.structs import replace
 
-from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.index_document import REFERENCE_TYPE, attested_digest
-from engine.core.images.platform import best_match
-from engine.core.images.push_plan import encode_manifest
-from engine.ports.storage import StagedArchive
+from engine.images.core.image_names import check_not_ambiguous
+from engine.images.core.index_document import REFERENCE_TYPE, attested_digest
+from engine.images.core.platform import best_match
+from engine.images.core.push_plan import encode_manifest
+from engine.images.ports import StagedArchive
 from skep.api.errors import InvalidArgument
 from skep.api.go_json import convert_like_go
 from skep.api.references import InvalidReference, parse_normalized

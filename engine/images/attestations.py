@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 import msgspec
 from msgspec import UNSET
 
-from engine.core.images.index_document import MAX_ATTESTATION_BYTES, attested_digest
+from engine.images.core.index_document import MAX_ATTESTATION_BYTES, attested_digest
 from engine.images.env import ImagesEnv
 from engine.images.select_platform import choose_image, resolve_index
 from skep.api.errors import Internal

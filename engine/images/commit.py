@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from engine.core.images.image_config import (
+from engine.images.core.image_config import (
     ConfigRootFS,
     History,
     ImageConfigFile,
@@ -15,13 +15,13 @@ from engine.core.images.image_config import (
     encode_config,
     parse_image_config,
 )
-from engine.core.images.image_names import parse_new_tag
+from engine.images.core.image_names import parse_new_tag
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
+from engine.images.ports import Layer
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk, unpack_layer
 from engine.images.release import release
-from engine.ports.storage import Layer
 from skep.api.errors import InvalidArgument
 from skep.api.references import parse_normalized
 from skep.api.types.containers import ContainerConfig

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.images.index_document import as_attestation, create_descriptor, encode_index
-from engine.core.images.push_plan import encode_manifest
+from engine.images.core.index_document import as_attestation, create_descriptor, encode_index
+from engine.images.core.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord

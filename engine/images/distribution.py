@@ -8,9 +8,9 @@ from contextlib import suppress
 
 from msgspec import Struct, field
 
-from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
-from engine.core.images.platform import parse_platform
-from engine.core.images.pull_plan import check_media_type
+from engine.images.core.image_config import MAX_CONFIG_BYTES, parse_image_config
+from engine.images.core.platform import parse_platform
+from engine.images.core.pull_plan import check_media_type
 from engine.images.env import ImagesEnv
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.behavior_changes import PINNED_LOCAL_IMAGES

@@ -9,9 +9,9 @@ from msgspec import Struct
 
 from engine.events.bus import EventBus
 from engine.images.access.limits import ImageAccess
+from engine.images.ports import BlobStore, Snapshotter
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers
-from engine.ports.storage import BlobStore, Snapshotter
 from engine.settings import LiveSettings
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.references import Reference

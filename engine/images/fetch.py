@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from engine.core.images.pull_plan import LayerPlan
+from engine.images.core.pull_plan import LayerPlan
 from engine.images.env import ImagesEnv
+from engine.images.ports import Layer
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.register import LayerBlob, unpack_layer
 from engine.images.reuse import may_reuse_blob
 from engine.images.transfers import ReportBytes
-from engine.ports.storage import Layer
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.ids import short_id

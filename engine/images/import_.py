@@ -8,8 +8,8 @@ from contextlib import aclosing
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
-from engine.core.images.image_names import parse_new_tag
+from engine.images.core.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
+from engine.images.core.image_names import parse_new_tag
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.progress import NO_PROGRESS, ProgressOutput

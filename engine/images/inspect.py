@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from engine.core.images.image_config import History, parse_image_config
-from engine.core.images.image_filters import parse_created_ns
+from engine.images.core.image_config import History, parse_image_config
+from engine.images.core.image_filters import parse_created_ns
 from engine.images.env import ImagesEnv
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord

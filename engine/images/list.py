@@ -10,13 +10,13 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from engine.core.images.image_filters import (
+from engine.core.timestamps import parse_until
+from engine.images.core.image_filters import (
     check_keys,
     matches_reference,
     parse_created_ns,
     parse_dangling_filter,
 )
-from engine.core.timestamps import parse_until
 from engine.images.env import ImagesEnv
 from engine.images.inspect import DESCRIPTOR_SINCE, find_parent_id
 from engine.images.manifests import summarize_manifests

@@ -6,19 +6,19 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from engine.core.images.image_config import MAX_CONFIG_BYTES, chain_ids, parse_image_config
-from engine.core.images.platform import format_platform, matches_platform
 from engine.images.add_platform import merge_index
 from engine.images.archive_plan import PlannedImage, PlannedIndex, plan_archive
+from engine.images.core.image_config import MAX_CONFIG_BYTES, chain_ids, parse_image_config
+from engine.images.core.platform import format_platform, matches_platform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.layer_compression import has_legacy_compression
+from engine.images.ports import StagedArchive
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord, IndexEntry
 from engine.images.register import LayerBlob, register_image, unpack_layers
 from engine.images.release import release
 from engine.images.tag import rollback_on_failure, tag_index
-from engine.ports.storage import StagedArchive
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.ids import short_id
 from skep.api.references import parse_normalized

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import replace
 
-from engine.core.images.index_document import attested_digest, create_descriptor
-from engine.core.images.push_plan import detect_compression, encode_manifest
+from engine.images.core.index_document import attested_digest, create_descriptor
+from engine.images.core.push_plan import detect_compression, encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from skep.api.errors import SkepError

@@ -8,19 +8,20 @@ from functools import partial
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.images.image_config import parse_image_config
-from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.platform import format_platform, matches_platform, parse_platform
-from engine.core.images.pull_plan import (
+from engine.images import pull_attestations
+from engine.images.add_platform import combine_platforms, merge_index
+from engine.images.core.image_config import parse_image_config
+from engine.images.core.image_names import check_not_ambiguous
+from engine.images.core.platform import format_platform, matches_platform, parse_platform
+from engine.images.core.pull_plan import (
     LayerPlan,
     plan_layers,
 )
-from engine.images import pull_attestations
-from engine.images.add_platform import combine_platforms, merge_index
 from engine.images.create_index import store_document, store_image_entry
 from engine.images.env import ImagesEnv
 from engine.images.fetch import DownloadBlob, download_blob, fetch_layer
 from engine.images.manifests import generate_manifest
+from engine.images.ports import Layer
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import create_record, put_image, single_chunk, with_registry_manifest
@@ -28,7 +29,6 @@ from engine.images.release import release
 from engine.images.resolve import ResolvedImage, ResolvedIndex, resolve_image
 from engine.images.reuse import may_reuse_blob
 from engine.images.tag import tag_index
-from engine.ports.storage import Layer
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from skep.api.ids import short_id

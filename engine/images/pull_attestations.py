@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from engine.core.images.index_document import MAX_ATTESTATION_BYTES
 from engine.images.add_platform import list_entries
+from engine.images.core.index_document import MAX_ATTESTATION_BYTES
 from engine.images.create_index import store_document
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressOutput

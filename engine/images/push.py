@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from engine.core.images.index_document import attested_digest
-from engine.core.images.platform import format_platform
-from engine.core.images.push_plan import build_manifest, encode_manifest, find_repository_references
+from engine.images.core.index_document import attested_digest
+from engine.images.core.platform import format_platform
+from engine.images.core.push_plan import build_manifest, encode_manifest, find_repository_references
 from engine.images.env import ImagesEnv
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.push_index import push_index, reduce_index

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import ExitStack
 
-from engine.core.images.index_document import create_descriptor, replace_entries
+from engine.images.core.index_document import create_descriptor, replace_entries
 from engine.images.create_index import store_document
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressOutput

@@ -8,13 +8,13 @@ from contextlib import ExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.images.image_config import chain_id, chain_ids, parse_image_config
-from engine.core.images.push_plan import build_manifest, encode_manifest
+from engine.images.core.image_config import chain_id, chain_ids, parse_image_config
+from engine.images.core.push_plan import build_manifest, encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import has_only_gzip_layers, read_stored_manifest, with_descriptor
+from engine.images.ports import Layer
 from engine.images.record import ImageRecord, IndexRecord, LayerRecord
 from engine.images.reuse import verify_diff_id
-from engine.ports.storage import Layer
 from skep.api.errors import InvalidArgument
 from skep.process.tasks import run_concurrently
 from skep.registry.core.digest import digest_of

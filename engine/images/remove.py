@@ -6,15 +6,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from engine.core.images.image_filters import (
+from engine.images.core.image_filters import (
     check_keys,
     parse_created_ns,
     parse_dangling_filter,
     parse_until_filter,
 )
-from engine.core.images.image_removal import DependentContainer, plan_removal
-from engine.core.images.index_document import attested_digest
-from engine.core.images.platform import format_platform, normalize_platform
+from engine.images.core.image_removal import DependentContainer, plan_removal
+from engine.images.core.index_document import attested_digest
+from engine.images.core.platform import format_platform, normalize_platform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord, IndexRecord

@@ -7,9 +7,9 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from engine.core.images.image_config import MAX_CONFIG_BYTES
-from engine.core.images.index_document import attested_digest
-from engine.core.images.pull_plan import (
+from engine.images.core.image_config import MAX_CONFIG_BYTES
+from engine.images.core.index_document import attested_digest
+from engine.images.core.pull_plan import (
     check_image,
     check_media_type,
     choose_manifest,

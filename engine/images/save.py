@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from engine.core.images.index_document import create_descriptor, replace_entries
+from engine.images.core.index_document import create_descriptor, replace_entries
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.layer_compression import select_layers_to_decompress

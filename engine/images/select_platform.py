@@ -6,8 +6,8 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from engine.core.images.index_document import attested_digest
-from engine.core.images.platform import best_match, format_platform, matches_platform
+from engine.images.core.index_document import attested_digest
+from engine.images.core.platform import best_match, format_platform, matches_platform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from skep.api.errors import NotFound

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
-from engine.core.images.image_names import parse_new_tag
+from engine.images.core.image_names import parse_new_tag
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord, IndexRecord

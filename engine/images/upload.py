@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
-from engine.core.images.push_plan import Blob, detect_compression, list_mount_sources
+from engine.images.core.push_plan import Blob, detect_compression, list_mount_sources
 from engine.images.env import ImagesEnv
+from engine.images.ports import CompressedStream
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.record import CompressedBlobInfo
 from engine.images.transfers import ReportBytes
-from engine.ports.storage import CompressedStream
 from skep.api.ids import short_id
 from skep.api.references import Reference
 from skep.api.types.registry import AuthConfig

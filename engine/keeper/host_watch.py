@@ -12,11 +12,11 @@ import struct
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 
-from engine.adapters.network import netlink
-from engine.adapters.network.netlink_attributes import IFINFOMSG, parse_attributes
-from engine.adapters.network.netlink_watch import OVERFLOW, NetlinkWatch, Notification
-from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
 from engine.keeper.keeper import Keeper, StateKind
+from engine.networks.adapters import netlink
+from engine.networks.adapters.netlink_attributes import IFINFOMSG, parse_attributes
+from engine.networks.adapters.netlink_watch import OVERFLOW, NetlinkWatch, Notification
+from engine.overlay.adapters.netlink_xfrm import NETLINK_XFRM
 from skep.api.types.wireguard import WIREGUARD_BLOCK
 
 # The rtnetlink multicast groups: links, then IPv4 and IPv6 addresses, routes and netconf settings,

@@ -13,7 +13,7 @@ from typing import Final, Never
 import structlog
 
 from engine.keeper.core.history import RepairHistory
-from engine.ports.network import RepairResult
+from engine.networks.ports.network import RepairResult
 from skep.api.errors import SkepError
 from skep.api.types.node_health import NodeProblem
 from skep.process.clock import Clock

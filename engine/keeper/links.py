@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from engine.networks.bridge import enable_ip_forwarding
 from engine.networks.default_gateway import choose_gateways
 from engine.networks.env import NetworksEnv
+from engine.networks.ports.network import LinkSpec, RepairResult
 from engine.networks.reconfigure import pair_with_networks
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.udp_flows import delete_host_flows, select_udp_ports
 from engine.overlay.env import OverlayEnv
-from engine.ports.network import LinkSpec, RepairResult
 from skep.api.errors import SkepError
 
 

@@ -4,11 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from engine.adapters.network.host_ruleset import HostRuleset
-from engine.adapters.network.ruleset_watch import RulesetListener
-from engine.core.networks.nft_batch import INET
-from engine.core.networks.routing_filter import FAMILIES, routing_filter_table_name
-from engine.core.networks.table_journal import TableName
 from engine.keeper.host_watch import HostWatch
 from engine.keeper.keeper import Keeper, StateKind
 from engine.keeper.links import (
@@ -18,9 +13,14 @@ from engine.keeper.links import (
     restore_links,
     restore_parents,
 )
+from engine.networks.adapters.host_ruleset import HostRuleset
+from engine.networks.adapters.ruleset_watch import RulesetListener
+from engine.networks.core.nft_batch import INET
+from engine.networks.core.routing_filter import FAMILIES, routing_filter_table_name
+from engine.networks.core.table_journal import TableName
+from engine.networks.ports.network import RepairResult
 from engine.overlay.encryption import restore_encryption
 from engine.overlay.env import OverlayEnv
-from engine.ports.network import RepairResult
 from engine.wireguard.service import WireGuard
 from skep.api.errors import SkepError
 from skep.process.clock import Clock

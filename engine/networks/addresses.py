@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from engine.core.networks.link_names import mac_from_bytes, mac_from_ipv4, parse_mac
+from engine.networks.core.link_names import mac_from_bytes, mac_from_ipv4, parse_mac
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord
 from engine.networks.store import NetworkStore
 from skep.api.addresses import Subnet

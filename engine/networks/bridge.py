@@ -9,11 +9,11 @@ from ipaddress import ip_network
 
 import structlog
 
-from engine.core.networks.firewall import MasqueradedClients, NetworkRules
-from engine.core.networks.link_names import is_host_link, mac_from_bytes
-from engine.core.networks.network_options import NetworkOptions, parse_options
-from engine.core.networks.port_isolation import ISOLATED_GROUP
 from engine.networks.addresses import claim_addresses, with_mac
+from engine.networks.core.firewall import MasqueradedClients, NetworkRules
+from engine.networks.core.link_names import is_host_link, mac_from_bytes
+from engine.networks.core.network_options import NetworkOptions, parse_options
+from engine.networks.core.port_isolation import ISOLATED_GROUP
 from engine.networks.default_gateway import (
     DefaultGateways,
     choose_gateways,
@@ -23,10 +23,10 @@ from engine.networks.dns_names import GWBRIDGE
 from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.link import build_link_spec
+from engine.networks.ports.flows import FlowKind
+from engine.networks.ports.network import BridgeSpec, LinkSpec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS
-from engine.ports.flows import FlowKind
-from engine.ports.network import BridgeSpec, LinkSpec
 from skep.api.addresses import get_ip_version
 from skep.api.errors import Forbidden
 from skep.api.types.networks import EndpointSettings, NetworkCreateRequest

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
-from engine.core.networks.firewall import PortMapping
-from engine.core.networks.network_options import choose_interface_names
+from engine.networks.core.firewall import PortMapping
+from engine.networks.core.network_options import choose_interface_names
 from engine.networks.driver import EndpointOwner
 from engine.networks.endpoint import create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv

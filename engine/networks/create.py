@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.networks.network_options import NetworkOptions, find_unknown_options
 from engine.networks.config_only import build_config_only_record, merge_config_from
+from engine.networks.core.network_options import NetworkOptions, find_unknown_options
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord, PoolRecord, SubnetRecord

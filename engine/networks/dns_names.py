@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from engine.core.containers.links import parse_link
-from engine.core.networks.dns import DnsEntry, DnsView
+from engine.core.links import parse_link
+from engine.networks.core.dns import DnsEntry, DnsView
 from engine.networks.default_gateway import sort_by_priority
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX

@@ -9,12 +9,12 @@ from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
-from engine.core.networks.bindings import PortRequest
-from engine.core.networks.firewall import NetworkRules
-from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
+from engine.networks.core.bindings import PortRequest
+from engine.networks.core.firewall import NetworkRules
+from engine.networks.core.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.default_gateway import DefaultGateways
+from engine.networks.ports.network import LinkSpec
 from engine.networks.record import EndpointRecord, NetworkRecord, PoolRecord, SandboxRecord
-from engine.ports.network import LinkSpec
 from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 
 

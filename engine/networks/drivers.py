@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 
-from engine.core.networks.network_options import NoSuchNetworkDriver
+from engine.networks.core.network_options import NoSuchNetworkDriver
 from engine.networks.driver import NetworkDriver, PluginDriver
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from skep.api.types.networks import EndpointSettings

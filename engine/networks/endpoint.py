@@ -6,15 +6,15 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from engine.core.networks.link_names import host_link_name, parse_mac
-from engine.core.networks.network_options import parse_interface_name
-from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.addresses import find_address_in_subnet, release_addresses
+from engine.networks.core.link_names import host_link_name, parse_mac
+from engine.networks.core.network_options import parse_interface_name
 from engine.networks.dns_names import DEFAULT_BRIDGE, build_dns_names
 from engine.networks.driver import EndpointOwner
 from engine.networks.env import NetworksEnv
 from engine.networks.link import to_link_local_cidr
 from engine.networks.record import EndpointRecord, NetworkRecord
+from engine.runtime.core.sysctls import endpoint_sysctls
 from skep.api.addresses import AddressOutside, AddressTaken, Subnet, SubnetFull
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.ids import new_id

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from engine.events.bus import EventBus
 from engine.networks.drivers import Drivers
 from engine.networks.pending_repairs import PendingRepairs
+from engine.networks.ports.flows import TrackedFlows
+from engine.networks.ports.network import Firewall, Links, NameServers, PortReservations
 from engine.networks.store import NetworkStore
-from engine.ports.flows import TrackedFlows
-from engine.ports.network import Firewall, Links, NameServers, PortReservations
 from engine.settings import LiveSettings
 
 

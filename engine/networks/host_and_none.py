@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import NetworkDriver
+from engine.networks.ports.network import LinkSpec
 from engine.networks.record import EndpointRecord, NetworkRecord
-from engine.ports.network import LinkSpec
 from skep.api.errors import InvalidArgument
 from skep.api.types.networks import EndpointSettings
 

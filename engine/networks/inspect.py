@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 from msgspec import UNSET
 
-from engine.core.networks.network_filters import KEYS, matches
+from engine.networks.core.network_filters import KEYS, matches
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord, SandboxRecord, SubnetRecord

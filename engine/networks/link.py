@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.default_gateway import DefaultGateways
+from engine.networks.ports.network import LinkSpec
 from engine.networks.record import EndpointRecord, NetworkRecord
-from engine.ports.network import LinkSpec
+from engine.runtime.core.sysctls import endpoint_sysctls
 from skep.api.addresses import parse_ip
 from skep.api.types.networks import EndpointIPAMConfig
 

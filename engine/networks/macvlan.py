@@ -8,14 +8,14 @@ from collections.abc import Sequence
 import structlog
 from msgspec.structs import replace
 
-from engine.core.networks.network_options import NetworkOptions, parse_options
 from engine.networks.addresses import claim_addresses, with_mac
+from engine.networks.core.network_options import NetworkOptions, parse_options
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.link import build_link_spec
+from engine.networks.ports.network import LinkSpec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
-from engine.ports.network import LinkSpec
 from skep.api.errors import Forbidden, SkepError
 from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import msgspec
 
-from engine.core.networks.bindings import PortRequest, parse_port_requests
-from engine.core.networks.firewall import PortMapping
-from engine.core.networks.network_options import choose_interface_names
 from engine.networks.close_sandbox import close_sandbox
+from engine.networks.core.bindings import PortRequest, parse_port_requests
+from engine.networks.core.firewall import PortMapping
+from engine.networks.core.network_options import choose_interface_names
 from engine.networks.default_gateway import (
     DefaultGateways,
     choose_gateways,
@@ -22,6 +22,7 @@ from engine.networks.endpoint import create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.gateway_bridge import create_gwbridge_endpoint, ensure_gwbridge, needs_gwbridge
+from engine.networks.ports.network import UserNamespace
 from engine.networks.publish import (
     PublishingFailed,
     build_port_map,
@@ -34,7 +35,6 @@ from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.networks.subnets import check_no_overlap
 from engine.networks.udp_flows import delete_host_flows, select_udp_ports
-from engine.ports.network import UserNamespace
 from skep.api.errors import SkepError
 from skep.process.tasks import run_concurrently
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+from engine.networks.ports.network import RepairResult
 from engine.networks.record import SandboxRecord
 from engine.networks.store import NetworkStore
-from engine.ports.network import RepairResult
 from skep.api.errors import SkepError
 
 SandboxRepair = Callable[[SandboxRecord], Awaitable[None]]

@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 
 from msgspec.structs import replace
 
-from engine.core.networks.bindings import (
+from engine.networks.core.bindings import (
     HostAddressUnavailable,
     NoFreePort,
     PortAllocated,
@@ -17,7 +17,7 @@ from engine.core.networks.bindings import (
     iter_candidate_ports,
     select_host_addresses,
 )
-from engine.core.networks.firewall import WILDCARDS, PortMapping, is_proxied, select_container_ip
+from engine.networks.core.firewall import WILDCARDS, PortMapping, is_proxied, select_container_ip
 from engine.networks.default_gateway import PortMappingEndpoint
 from engine.networks.env import NetworksEnv
 from skep.api.errors import SkepError

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from engine.core.networks.firewall import PortMapping, retarget_mapping
+from engine.networks.core.firewall import PortMapping, retarget_mapping
 from engine.networks.default_gateway import (
     NetworkEndpoint,
     choose_gateways,
@@ -14,10 +14,10 @@ from engine.networks.default_gateway import (
 )
 from engine.networks.env import NetworksEnv
 from engine.networks.open_sandbox import reserve_port_mappings
+from engine.networks.ports.network import DefaultRoute
 from engine.networks.publish import build_port_map, forward_ports
 from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.networks.udp_flows import delete_host_flows, select_udp_ports
-from engine.ports.network import DefaultRoute
 from skep.api.types.networks import EndpointSettings
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from engine.core.networks.bindings import PortRequest
-from engine.core.networks.firewall import PortMapping
-from engine.core.overlay.overlay import VxlanTunnel
 from engine.core.owners import find_labelled_stack
+from engine.networks.core.bindings import PortRequest
+from engine.networks.core.firewall import PortMapping
+from engine.networks.core.tunnels import VxlanTunnel
 from skep.api.types.networks import IPAM, EndpointSettings, PortBinding
 
 LOCAL, SWARM = "local", "swarm"

@@ -6,7 +6,7 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from engine.core.networks.dns import AnswerCache, Forward
+from engine.networks.core.dns import AnswerCache, Forward
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SandboxRecord

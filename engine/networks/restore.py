@@ -9,9 +9,9 @@ from functools import partial
 import msgspec
 import structlog
 
-from engine.core.networks.bindings import PortInUse
-from engine.core.networks.firewall import PortMapping
 from engine.networks.bridge import widen_gwbridge_routes
+from engine.networks.core.bindings import PortInUse
+from engine.networks.core.firewall import PortMapping
 from engine.networks.endpoint import claim_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import ensure_predefined

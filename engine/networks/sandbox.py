@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from engine.ports.network import UserNamespace
+from engine.networks.ports.network import UserNamespace
 from skep.api.types.networks import EndpointSettings, PortBinding
 
 # The pseudo container id of the routing mesh's sandbox, which forwards to tasks on other nodes.

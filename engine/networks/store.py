@@ -7,7 +7,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from engine.core.networks.dns import DnsDirectory, DnsView
+from engine.networks.core.dns import DnsDirectory, DnsView
 from engine.networks.dns_names import build_dns_entries, build_dns_view
 from engine.networks.record import LOCAL, NetworkRecord, SandboxRecord
 from engine.ports.records import RecordChange, Records

@@ -11,10 +11,10 @@ from collections.abc import Collection, Iterable
 
 import structlog
 
-from engine.core.networks.firewall import PortMapping
+from engine.networks.core.firewall import PortMapping
 from engine.networks.env import NetworksEnv
+from engine.networks.ports.flows import FlowKind
 from engine.networks.sandbox import HOST_NETNS
-from engine.ports.flows import FlowKind
 
 log = structlog.get_logger(__name__)
 

@@ -7,12 +7,12 @@ from functools import partial
 
 import structlog
 
-from engine.core.overlay.balance import BalancerTable
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
+from engine.overlay.core.balance import BalancerTable
 from engine.overlay.env import OverlayEnv
 from engine.overlay.namespace import get_network_state, list_overlay_networks
-from engine.ports.overlay import NftTransaction
+from engine.overlay.ports.overlay import NftTransaction
 from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)

@@ -11,10 +11,10 @@ from collections.abc import Collection, Mapping
 import structlog
 from msgspec import Struct, field
 
-from engine.core.networks.link_names import host_link_name
-from engine.core.overlay.connections import ConnectionTable, CounterKey
+from engine.networks.core.link_names import host_link_name
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS
+from engine.overlay.core.connections import ConnectionTable, CounterKey
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import map_gwbridge_addresses
 from engine.overlay.namespace import list_overlay_networks

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack
 
-from engine.core.overlay import esp
-from engine.core.overlay.balance import TABLE
-from engine.core.overlay.discovery import build_service_entries
-from engine.core.overlay.mesh import Port
-from engine.core.overlay.overlay import TablesChange, diff_tables, format_differences
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, INGRESS_SANDBOX
+from engine.overlay.core import esp
+from engine.overlay.core.balance import TABLE
+from engine.overlay.core.discovery import build_service_entries
+from engine.overlay.core.mesh import Port
+from engine.overlay.core.overlay import TablesChange, diff_tables, format_differences
 from engine.overlay.encryption import build_encryption_spec, compute_encryption_change, is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.filters import diff_source_filter, diff_tunnel_filter

@@ -12,11 +12,12 @@ import structlog
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from engine.core.networks.link_names import OVERLAY_BRIDGE, derive_endpoint_mac, parse_mac
 from engine.networks.addresses import claim_addresses
+from engine.networks.core.link_names import OVERLAY_BRIDGE, derive_endpoint_mac, parse_mac
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.link import build_link_spec
+from engine.networks.ports.network import LinkSpec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.addresses import (
@@ -40,7 +41,6 @@ from engine.overlay.namespace import (
     remove_stale_namespaces,
 )
 from engine.overlay.path_mtu import apply_route_mtu
-from engine.ports.network import LinkSpec
 from skep.api.errors import SkepError
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 

@@ -7,7 +7,9 @@ from collections.abc import Sequence
 
 import structlog
 
-from engine.core.overlay.esp import (
+from engine.networks.ports.network import RepairResult
+from engine.networks.record import NetworkRecord
+from engine.overlay.core.esp import (
     REKEY_PACKETS,
     XfrmConfig,
     XfrmConfigChange,
@@ -15,11 +17,9 @@ from engine.core.overlay.esp import (
     diff_associations,
     namespace_filter_script,
 )
-from engine.core.overlay.overlay import ENCRYPTED, EncryptionUnavailable
-from engine.networks.record import NetworkRecord
+from engine.overlay.core.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import EncryptionSpec
-from engine.ports.network import RepairResult
 from skep.api.addresses import get_ip_version
 from skep.api.types.overlay import OverlayKey
 

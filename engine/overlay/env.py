@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from engine.networks.env import NetworksEnv
+from engine.networks.ports.flows import TrackedFlows
+from engine.networks.ports.network import Firewall, Links, NameServers, PortReservations
 from engine.networks.store import NetworkStore
+from engine.overlay.ports.overlay import Encryption, HealthPorts, NftRunner, OverlayNamespaces
 from engine.overlay.state import OverlayState
-from engine.ports.flows import TrackedFlows
-from engine.ports.network import Firewall, Links, NameServers, PortReservations
-from engine.ports.overlay import Encryption, HealthPorts, NftRunner, OverlayNamespaces
 from engine.settings import LiveSettings
 
 

@@ -10,12 +10,12 @@ from collections.abc import Collection
 
 import structlog
 
-from engine.core.networks.nft_batch import BRIDGE
-from engine.core.overlay.overlay import format_differences
-from engine.core.overlay.source_filter import TABLE, PermittedSource, SourceFilter
-from engine.core.overlay.tunnel_filter import TunnelFilter
+from engine.networks.core.nft_batch import BRIDGE
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST_NETNS
+from engine.overlay.core.overlay import format_differences
+from engine.overlay.core.source_filter import TABLE, PermittedSource, SourceFilter
+from engine.overlay.core.tunnel_filter import TunnelFilter
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import NetworkState
 from skep.api.errors import SkepError

@@ -30,13 +30,13 @@ from typing import Final
 
 import structlog
 
-from engine.core.networks.nft_batch import parse_target
-from engine.core.overlay.mesh import Port
+from engine.networks.core.nft_batch import parse_target
+from engine.networks.ports.flows import FlowKind
 from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SYSTEM_SANDBOXES
+from engine.overlay.core.mesh import Port
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import FlowTarget
-from engine.ports.flows import FlowKind
 
 log = structlog.get_logger(__name__)
 

@@ -15,15 +15,15 @@ from typing import NamedTuple
 import structlog
 from msgspec import UNSET
 
-from engine.core.networks.bindings import HostAddressUnavailable
-from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
-from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort, compute_interim_targets
 from engine.networks.close_sandbox import close_sandbox
+from engine.networks.core.bindings import HostAddressUnavailable
+from engine.networks.core.firewall import PROXIED_PROTOCOLS, PortMapping
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SandboxRequest
 from engine.networks.udp_flows import delete_host_flows, delete_local_flows
 from engine.overlay.addresses import AddressMissing
+from engine.overlay.core.mesh import MeshTable, Port, TargetsByPort, compute_interim_targets
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import retire_published_targets
 from engine.overlay.namespace import get_network_state

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 
 import structlog
 
-from engine.core.overlay.overlay import TablesChange, diff_tables
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
+from engine.overlay.core.overlay import TablesChange, diff_tables
 from engine.overlay.encryption import (
     disable_encryption,
     enable_encryption,
@@ -25,8 +25,8 @@ from engine.overlay.filters import (
     sync_source_filter,
     update_tunnel_senders,
 )
+from engine.overlay.ports.overlay import OverlayNamespaceSpec
 from engine.overlay.state import NetworkState
-from engine.ports.overlay import OverlayNamespaceSpec
 
 log = structlog.get_logger(__name__)
 

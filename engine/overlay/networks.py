@@ -13,16 +13,16 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from engine.core.overlay.discovery import (
+from engine.networks.record import NetworkRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX
+from engine.overlay.balance import update_balancers
+from engine.overlay.core.discovery import (
     build_dns_entry,
     build_service_entries,
     service_dns_key,
     targets_by_address,
     to_peer,
 )
-from engine.networks.record import NetworkRecord
-from engine.networks.sandbox import GATEWAY_SANDBOX
-from engine.overlay.balance import update_balancers
 from engine.overlay.encryption import is_encrypted, sync_encryption
 from engine.overlay.env import OverlayEnv
 from engine.overlay.filters import list_tunnel_ports, update_tunnel_senders

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import structlog
 
-from engine.core.overlay.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.networks.record import NetworkRecord, SandboxRecord
+from engine.overlay.core.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.record import has_explicit_mtu

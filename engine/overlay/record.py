@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from engine.core.overlay.overlay import ENCRYPTED, VxlanTunnel, default_mtu
+from engine.networks.core.tunnels import VxlanTunnel
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
+from engine.overlay.core.overlay import ENCRYPTED, default_mtu
 from skep.api.errors import InvalidArgument
 from skep.api.labels.table.networks import OVERLAY_PORT
 from skep.api.types.cluster_networks import ClusterNetwork

@@ -15,19 +15,20 @@ from weakref import WeakValueDictionary
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.networks.dns import DnsEntry
-from engine.core.overlay.addressing import TunnelAddressing
-from engine.core.overlay.balance import BalancerTable
-from engine.core.overlay.discovery import filter_targets, targets_by_address, to_peer
-from engine.core.overlay.esp import TunnelPath, XfrmConfig
-from engine.core.overlay.mesh import MeshTable, Port
-from engine.core.overlay.overlay import PeerTable, VxlanTunnel
-from engine.core.overlay.source_filter import SourceFilter
-from engine.core.overlay.tunnel_filter import TunnelFilter
+from engine.networks.core.dns import DnsEntry
+from engine.networks.core.tunnels import VxlanTunnel
 from engine.networks.record import OverlayRecord
 from engine.networks.sandbox import SYSTEM_SANDBOXES
+from engine.overlay.core.addressing import TunnelAddressing
+from engine.overlay.core.balance import BalancerTable
+from engine.overlay.core.discovery import filter_targets, targets_by_address, to_peer
+from engine.overlay.core.esp import TunnelPath, XfrmConfig
+from engine.overlay.core.mesh import MeshTable, Port
+from engine.overlay.core.overlay import PeerTable
+from engine.overlay.core.source_filter import SourceFilter
+from engine.overlay.core.tunnel_filter import TunnelFilter
+from engine.overlay.ports.gateway import NodeGateway
 from engine.ports.cluster import Attachments, NoAttachments
-from engine.ports.gateway import NodeGateway
 from skep.api.types.gateway import HttpRoute
 from skep.api.types.networks import NetworkTaskInfo, ServiceInfo
 from skep.api.types.node_health import BrokenPath

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import structlog
 
-from engine.core.overlay.addressing import TunnelAddressing, build_addressing
-from engine.core.overlay.overlay import diff_tables
 from engine.networks.record import NetworkRecord
+from engine.overlay.core.addressing import TunnelAddressing, build_addressing
+from engine.overlay.core.overlay import diff_tables
 from engine.overlay.encryption import sync_encryption
 from engine.overlay.env import OverlayEnv
 from engine.overlay.filters import update_tunnel_senders

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import structlog
 
-from engine.core.overlay.esp import MARK
 from engine.networks.record import NetworkRecord
+from engine.overlay.core.esp import MARK
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.namespace import get_network_state, list_overlay_networks

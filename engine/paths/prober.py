@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from engine.core.overlay.overlay import default_mtu
+from engine.overlay.core.overlay import default_mtu
 from engine.overlay.env import OverlayEnv
 from engine.paths.core.monitor import PathMonitor
 from engine.paths.core.path import TICK_S, Path

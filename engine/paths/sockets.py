@@ -17,10 +17,10 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from engine.adapters.network.host_links import translate_errors
-from engine.adapters.network.netns import enter_network
-from engine.adapters.network.socket_options import attach_filter, set_buffer_size
 from engine.adapters.own_thread import run_in_new_thread
+from engine.networks.adapters.host_links import translate_errors
+from engine.networks.adapters.netns import enter_network
+from engine.networks.adapters.socket_options import attach_filter, set_buffer_size
 from engine.paths.core.frames import ECHO_REPLY, ICMP, build_echo_request
 from engine.paths.core.socket_filters import Program, build_reply_filter, build_traffic_filter
 from skep.api.addresses import get_ip_version

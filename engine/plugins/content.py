@@ -11,10 +11,10 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
-from engine.adapters.images.blobs import FileBlobStore
-from engine.adapters.images.overlayfs import OverlaySnapshotter
+from engine.images.adapters.blobs import FileBlobStore
+from engine.images.adapters.overlayfs import OverlaySnapshotter
+from engine.images.ports import BlobStore
 from engine.plugins.disk import ROOTFS_ID, PluginDisk, run_on_disk
-from engine.ports.storage import BlobStore
 
 
 @asynccontextmanager

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from engine.images.ports import BlobStore
 from engine.images.register import single_chunk
 from engine.plugins.content import open_blobs, stage_content, unpack_rootfs
 from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES
@@ -17,7 +18,6 @@ from engine.plugins.core.record import PluginContent, PluginRecord, normalize_na
 from engine.plugins.disk import run_on_disk
 from engine.plugins.distribution import parse_config
 from engine.plugins.env import PluginsEnv, publish_event
-from engine.ports.storage import BlobStore
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_id
 from skep.api.mount_targets import clean_target

@@ -24,10 +24,10 @@ import msgspec
 import structlog
 
 from engine.adapters.filesystems import sync_filesystems
-from engine.adapters.images.rootfs_directory import allow_traversal
 from engine.adapters.mounts import detach
 from engine.adapters.trash import delete_tree_best_effort
 from engine.adapters.volume_mount import list_mount_points
+from engine.images.adapters.rootfs_directory import allow_traversal
 from engine.plugins.core.record import PluginPaths, PluginRecord, resolve_host_path
 from skep.api.errors import Internal, NoSpaceLeft
 from skep.api.ids import short_id

@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from engine.core.images.pull_plan import choose_manifest
+from engine.images.core.pull_plan import choose_manifest
+from engine.images.ports import BlobStore
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.register import single_chunk
 from engine.plugins.content import open_blobs, unpack_rootfs
@@ -14,7 +15,6 @@ from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES, chec
 from engine.plugins.core.record import PluginContent
 from engine.plugins.disk import run_on_disk
 from engine.plugins.env import PluginsEnv, publish_event
-from engine.ports.storage import BlobStore
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import build_json_decoder
 from skep.api.ids import short_id

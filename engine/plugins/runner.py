@@ -23,8 +23,8 @@ from engine.plugins.disk import (
     run_on_disk,
     unmount_tree,
 )
-from engine.ports.host import Kernel
-from engine.ports.runtime import Bundles, Monitor, MonitoredProcess, MonitorSpec, OciRuntime
+from engine.runtime.ports.host import Kernel
+from engine.runtime.ports.runtime import Bundles, Monitor, MonitoredProcess, MonitorSpec, OciRuntime
 from engine.settings import LiveSettings
 from skep.api.errors import InvalidArgument
 from skep.process.printable import sanitize_line

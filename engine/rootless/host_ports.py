@@ -11,10 +11,10 @@ import socket
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
-from engine.adapters.network.host_ports import BoundPorts, bind_socket
-from engine.core.networks.bindings import HostAddressUnavailable
-from engine.core.networks.firewall import WILDCARDS
-from engine.ports.network import PortReservations
+from engine.networks.adapters.host_ports import BoundPorts, bind_socket
+from engine.networks.core.bindings import HostAddressUnavailable
+from engine.networks.core.firewall import WILDCARDS
+from engine.networks.ports.network import PortReservations
 from engine.rootless.host_sockets import HostSockets
 from skep.api.errors import Forbidden, Internal, InvalidArgument
 from skep.api.types.cluster_networks import PortConfig, PublishMode

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 
-from engine.adapters.runtime.processes import HostProcesses
+from engine.runtime.adapters.processes import HostProcesses
 
 
 class NamespaceProcesses(HostProcesses):

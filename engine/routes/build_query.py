@@ -23,9 +23,9 @@ from engine.builder.plan.options import (
     detect_context_kind,
 )
 from engine.builder.requests import BuildRequest, CacheEntry, Export
-from engine.core.images.image_filters import parse_until_filter
-from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.platform import parse_platform
+from engine.images.core.image_filters import parse_until_filter
+from engine.images.core.image_names import check_not_ambiguous
+from engine.images.core.platform import parse_platform
 from skep.api.errors import InvalidArgument
 from skep.api.go_json import decode_like_go
 from skep.api.http.query import Query

@@ -11,6 +11,11 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
+from engine.containers.core.create_versions import (
+    PLATFORM_SINCE,
+    RECURSIVE_READ_ONLY_SINCE,
+    upgrade_request,
+)
 from engine.containers.create import create
 from engine.containers.inspect import inspect, with_legacy_aliases, with_legacy_config
 from engine.containers.links import unlink
@@ -21,11 +26,6 @@ from engine.containers.start import restart, start
 from engine.containers.stop import kill, stop
 from engine.containers.update import rename
 from engine.containers.wait import wait
-from engine.core.containers.create_versions import (
-    PLATFORM_SINCE,
-    RECURSIVE_READ_ONLY_SINCE,
-    upgrade_request,
-)
 from engine.routes.envs import Containers, get_compatibility_level
 from engine.routes.guards import get_guard
 from skep.api.access.unrestricted import UNRESTRICTED

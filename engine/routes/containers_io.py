@@ -12,8 +12,8 @@ from engine.containers.logs import logs, resolve_for_logs
 from engine.containers.port_forward import port_forward
 from engine.containers.resize import resize
 from engine.containers.top import top
-from engine.core.logs.log_renderer import LogQuery
 from engine.core.timestamps import parse_timestamp
+from engine.logs.core.log_renderer import LogQuery
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
 from skep.api.access.unrestricted import UNRESTRICTED

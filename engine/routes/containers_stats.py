@@ -10,9 +10,9 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from engine.containers.core.update import without_ignored_fields
 from engine.containers.stats import stats_once, stats_stream
 from engine.containers.update import update
-from engine.core.containers.update import without_ignored_fields
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
 from skep.api.access.unrestricted import UNRESTRICTED

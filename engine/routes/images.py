@@ -11,8 +11,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from engine.builder.dockerfile.changes import apply_changes
-from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images import attestations, import_
+from engine.images.core.platform import normalize_platform, parse_platform
 from engine.images.distribution import inspect_distribution, inspect_for_service, login, search
 from engine.images.env import ImagesEnv
 from engine.images.import_ import ImportSpec, import_image

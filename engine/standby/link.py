@@ -15,9 +15,9 @@ from typing import Final
 import msgspec
 import structlog
 
-from engine.adapters.network.netns import is_pinned
-from engine.adapters.runtime.cgroup import move_to_cgroup
 from engine.adapters.worker_launcher import worker_command
+from engine.networks.adapters.netns import is_pinned
+from engine.runtime.adapters.cgroup import move_to_cgroup
 from engine.standby import messages
 from engine.standby.snapshot import StandbySnapshot, read_snapshot
 

@@ -21,7 +21,7 @@ from sqlalchemy import Connection, select
 
 from engine.adapters.database import RECORDS
 from engine.adapters.own_thread import run_in_new_thread
-from engine.core.networks.dns import ADDRESS, DnsEntry
+from engine.networks.core.dns import ADDRESS, DnsEntry
 from engine.networks.dns_names import build_dns_entries, build_dns_view
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.settings import Settings

@@ -12,9 +12,9 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import Final
 
-from engine.adapters.network.netns import enter_network
-from engine.core.networks.dns import ADDRESS, DnsEntry
-from engine.core.networks.dns_message import AAAA, PTR, A, pack_query, parse_records
+from engine.networks.adapters.netns import enter_network
+from engine.networks.core.dns import ADDRESS, DnsEntry
+from engine.networks.core.dns_message import AAAA, PTR, A, pack_query, parse_records
 from engine.networks.record import NetworkRecord
 
 _DNS_PORT: Final = 53

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import structlog
 
-from engine.adapters.network.dns_server import DnsServers
-from engine.core.networks.dns import AnswerCache, DnsDirectory, Forward
 from engine.gateway.haproxy import dead_connections
+from engine.networks.adapters.dns_server import DnsServers
+from engine.networks.core.dns import AnswerCache, DnsDirectory, Forward
 from engine.standby.snapshot import ResolverSnapshot, read_snapshot
 from skep.process.clock import SystemClock
 from skep.process.logs import configure_logging

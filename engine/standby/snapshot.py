@@ -7,7 +7,7 @@ import os
 import msgspec
 from msgspec import Struct
 
-from engine.core.networks.dns import DnsEntry, DnsView
+from engine.networks.core.dns import DnsEntry, DnsView
 from skep.process import linux
 
 

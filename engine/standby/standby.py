@@ -16,8 +16,8 @@ from typing import Final, Never
 
 import structlog
 
-from engine.adapters.network.dns_server import DnsServers
 from engine.adapters.worker_launcher import find_package_path, worker_command
+from engine.networks.adapters.dns_server import DnsServers
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SWARM, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, INGRESS_SANDBOX

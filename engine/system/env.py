@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from engine.events.bus import EventBus
 from engine.ports.cluster import ClusterProvider, NoCluster
-from engine.ports.host import Host
+from engine.runtime.ports.host import Host
 from engine.settings import LiveSettings
 from skep.process.clock import Clock
 

@@ -12,9 +12,9 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
-from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
-from engine.ports.host import HostInfo
+from engine.logs.core.log_options import DRIVERS as LOG_DRIVERS
+from engine.networks.core.network_options import DRIVERS as NETWORK_DRIVERS
+from engine.runtime.ports.host import HostInfo
 from engine.settings import DEFAULT_POOLS, Settings
 from engine.system.env import SystemEnv
 from skep.api.types.system import (

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.ports.host import HostInfo
+from engine.runtime.ports.host import HostInfo
 from engine.system.env import SystemEnv
 from skep.api.types.system import ComponentVersion, PlatformName, SystemVersion
 from skep.api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, SKEP_COMPONENT, format_version

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from engine.core.images.platform import best_match
+from engine.images.core.platform import best_match
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.trust.core.local_rules import ImageNames, list_sources

@@ -16,9 +16,9 @@ from engine.core.volume import (
     is_plugin,
     is_same_driver,
 )
-from engine.plugins.volumes import discovery
 from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
+from engine.volumes.plugins import discovery
 from engine.volumes.record import VolumeRecord, format_created
 from engine.volumes.recovery import save_note
 from skep.api.errors import Conflict, InvalidArgument, NotFound

@@ -9,8 +9,8 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from engine.core.volume import PLUGIN_CAPABILITY, NoSuchVolumeDriver
-from engine.plugins.volumes import discovery, driver
 from engine.volumes.env import VolumesEnv
+from engine.volumes.plugins import discovery, driver
 from engine.volumes.record import VolumeRecord
 from engine.volumes.recovery import save_note
 from skep.api.errors import Conflict

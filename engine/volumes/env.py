@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from engine.events.bus import EventBus
-from engine.ports.container_files import PinnedPaths
 from engine.ports.plugins import Plugins
-from engine.ports.volume_disk import VolumeDisk
+from engine.volumes.ports.container_files import PinnedPaths
+from engine.volumes.ports.disk import VolumeDisk
 from engine.volumes.store import VolumeStore
 from skep.process.clock import Clock
 

@@ -6,9 +6,9 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from engine.core.volume import LIST_KEYS, PLUGIN_CAPABILITY, is_plugin, is_same_driver, matches_name
-from engine.plugins.volumes import discovery
 from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
+from engine.volumes.plugins import discovery
 from engine.volumes.record import VolumeRecord
 from skep.api.errors import NotFound
 from skep.api.filters import Filters, passes_label_filters

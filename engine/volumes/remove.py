@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from engine.core.volume import ANONYMOUS_LABEL, PRUNE_KEYS
-from engine.plugins.volumes import driver
 from engine.volumes.driver import get_driver
 from engine.volumes.env import VolumesEnv
+from engine.volumes.plugins import driver
 from engine.volumes.record import VolumeRecord
 from skep.api.errors import Conflict, NotFound, PermissionDenied
 from skep.api.filters import Filters, passes_label_filters

@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 import structlog
 
-from engine.plugins.volumes import driver
 from engine.volumes.env import VolumesEnv
+from engine.volumes.plugins import driver
 from engine.volumes.recovery import save_note
 from engine.volumes.rename import finish_renames
 from skep.api.errors import SkepError

@@ -9,10 +9,10 @@ from typing import Final, Never
 
 import structlog
 
-from engine.adapters.network.host_links import translate_errors
-from engine.adapters.network.host_ruleset import HostRuleset
-from engine.core.networks.nft_batch import delete_table_script
-from engine.ports.network import Firewall
+from engine.networks.adapters.host_links import translate_errors
+from engine.networks.adapters.host_ruleset import HostRuleset
+from engine.networks.core.nft_batch import delete_table_script
+from engine.networks.ports.network import Firewall
 from engine.settings import LiveSettings
 from engine.wireguard.core.config import select_peers
 from engine.wireguard.core.firewall import get_table_name, table_script

@@ -16,9 +16,9 @@ import errno
 import socket
 from typing import Final
 
-from engine.adapters.network import netlink
-from engine.adapters.network.netlink_attributes import pack_attribute, pack_u32
-from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
+from engine.networks.adapters import netlink
+from engine.networks.adapters.netlink_attributes import pack_attribute, pack_u32
+from engine.networks.adapters.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from skep.api.types.wireguard import WIREGUARD_BLOCK
 
 _CREATE, _DELETE = 0x605, 0x5  # NLM_F_REQUEST, NLM_F_ACK; NLM_F_EXCL, NLM_F_CREATE

@@ -13,12 +13,12 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Final, NamedTuple
 
-from engine.adapters.network import netlink
-from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
-from engine.adapters.network.netlink_attributes import pack_attribute, pack_u32
-from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
-from engine.adapters.network.sysctl import write_sysctl
-from engine.core.networks.link_names import WIREGUARD_PREFIX
+from engine.networks.adapters import netlink
+from engine.networks.adapters.host_links import delete_link, link_exists, translate_errors
+from engine.networks.adapters.netlink_attributes import pack_attribute, pack_u32
+from engine.networks.adapters.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
+from engine.networks.adapters.sysctl import write_sysctl
+from engine.networks.core.link_names import WIREGUARD_PREFIX
 from engine.settings import Settings
 from engine.wireguard import userspace
 from engine.wireguard.core.addresses import RELAY_SLOTS, get_slot_address, get_slot_subnet

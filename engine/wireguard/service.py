@@ -8,9 +8,9 @@ from collections.abc import Callable
 import msgspec
 import structlog
 
-from engine.adapters.network.host_links import translate_errors
-from engine.adapters.network.host_ruleset import HostRuleset
-from engine.ports.network import Firewall, RepairResult
+from engine.networks.adapters.host_links import translate_errors
+from engine.networks.adapters.host_ruleset import HostRuleset
+from engine.networks.ports.network import Firewall, RepairResult
 from engine.settings import LiveSettings
 from engine.wireguard.core.config import check_config
 from engine.wireguard.device import Device, DeviceEnv, remove_device

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from engine.adapters.network.netlink import get_family
-from engine.adapters.network.socket_options import attach_filter, set_buffer_size
+from engine.networks.adapters.netlink import get_family
+from engine.networks.adapters.socket_options import attach_filter, set_buffer_size
 from engine.wireguard.core.addresses import get_endpoint_host
 from engine.wireguard.core.mtu import compute_link_mtu
 from engine.wireguard.core.probes import (

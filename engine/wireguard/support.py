@@ -9,8 +9,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from engine.adapters.network.netlink_attributes import pack_attribute, pack_string
-from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
+from engine.networks.adapters.netlink_attributes import pack_attribute, pack_string
+from engine.networks.adapters.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.wireguard.tools import find_wg
 from engine.wireguard.userspace import find_wireguard_go
 from skep.api.errors import Unsupported

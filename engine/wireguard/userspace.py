@@ -18,7 +18,7 @@ from typing import Final
 
 import structlog
 
-from engine.adapters.runtime.cgroup import move_to_cgroup
+from engine.runtime.adapters.cgroup import move_to_cgroup
 from engine.wireguard.tools import find_program
 from skep.api.errors import Internal, Unsupported
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.logs.log_files import DiskLogFiles
-from engine.core.containers.container_state import Status
+from engine.containers.core.container_state import Status
+from engine.logs.adapters.log_files import DiskLogFiles
 from engine.routes.containers_io import router as io_router
 from engine.routes.exec import router as exec_router
 from skep.api.access.control import ALLOW_ALL

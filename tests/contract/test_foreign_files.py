@@ -12,9 +12,9 @@ import pytest
 
 from agent.swarm.adapters.node_file import DiskNodeFile
 from agent.swarm.core.node_state import SavedNodeState
-from engine.adapters.images.blobs import FileBlobStore
-from engine.adapters.runtime.container_files import DiskContainerFiles
-from engine.adapters.volume_disk import LocalVolumeDisk
+from engine.images.adapters.blobs import FileBlobStore
+from engine.runtime.adapters.container_files import DiskContainerFiles
+from engine.volumes.adapters.disk import LocalVolumeDisk
 from skep.api.errors import Conflict
 from skep.api.ids import new_id
 from skep.pki.certificate_files import CertificateFiles

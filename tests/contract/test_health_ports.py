@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, suppress
 import pytest
 import pytest_asyncio
 
-from engine.adapters.overlay.health_ports import HealthServers
+from engine.overlay.adapters.health_ports import HealthServers
 from tests.support.ports import free_port
 
 _REQUEST = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"

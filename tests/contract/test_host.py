@@ -7,7 +7,7 @@ import stat
 import sys
 from pathlib import Path
 
-from engine.adapters.host import LinuxHost
+from engine.runtime.adapters.host import LinuxHost
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 
 

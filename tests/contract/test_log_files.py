@@ -12,8 +12,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from engine.adapters.logs.log_files import DiskLogFiles
-from engine.ports.logs import FilePosition, LogCursor, LogFiles
+from engine.logs.adapters.log_files import DiskLogFiles
+from engine.logs.ports import FilePosition, LogCursor, LogFiles
 
 PREFIX = b"2024-01-01T00:00:00.000000000+00:00 stdout F "
 

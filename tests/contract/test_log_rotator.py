@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.logs.log_files import DiskLogFiles
-from engine.adapters.logs.log_rotator import DiskLogRotator
+from engine.logs.adapters.log_files import DiskLogFiles
+from engine.logs.adapters.log_rotator import DiskLogRotator
 
 
 @pytest.fixture

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.logs.log_delivery import RemoteLogDelivery
-from engine.core.logs import journald
-from engine.core.logs.line_reader import LogLine
-from engine.core.logs.log_server import LogServer, TlsOptions
-from engine.core.logs.log_source import LogSource
+from engine.logs.adapters.log_delivery import RemoteLogDelivery
+from engine.logs.core import journald
+from engine.logs.core.line_reader import LogLine
+from engine.logs.core.log_server import LogServer, TlsOptions
+from engine.logs.core.log_source import LogSource
 from skep.api.errors import Unavailable
 from tests.support.certificates import create_context, make_certificates
 from tests.support.waiting import wait_until

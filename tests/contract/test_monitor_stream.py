@@ -6,8 +6,8 @@ import asyncio
 import os
 import socket
 
-from engine.adapters.runtime.conmon_stream import ConmonStream
-from engine.adapters.runtime.late_output import TIMEOUT_S, PostExitOutput
+from engine.runtime.adapters.conmon_stream import ConmonStream
+from engine.runtime.adapters.late_output import TIMEOUT_S, PostExitOutput
 
 
 async def test_output_is_read_although_the_monitor_left_input_unread() -> None:

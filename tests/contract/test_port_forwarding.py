@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from engine.adapters.network.host_ports import BoundPorts
-from engine.core.networks.bindings import PortInUse
-from engine.core.networks.firewall import PortMapping
+from engine.networks.adapters.host_ports import BoundPorts
+from engine.networks.core.bindings import PortInUse
+from engine.networks.core.firewall import PortMapping
 from tests.support.waiting import wait_until
 
 _TIMEOUT_S = 20.0

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.runtime import processes
-from engine.adapters.runtime.processes import HostProcesses
-from engine.core.containers.process_table import DEFAULT_TITLES, select_processes
+from engine.core.process_table import DEFAULT_TITLES, select_processes
+from engine.runtime.adapters import processes
+from engine.runtime.adapters.processes import HostProcesses
 from skep.api.errors import InvalidArgument
 from tests.support.waiting import wait_until
 

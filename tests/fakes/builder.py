@@ -23,7 +23,7 @@ from engine.builder.plan.steps import BuildTarget
 from engine.builder.progress.events import CANCELED, Vertex, VertexLog
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, BuiltImage, Export
-from engine.core.images.image_config import ImageConfigFile
+from engine.images.core.image_config import ImageConfigFile
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import NotFound, Unsupported
 from skep.registry.core.manifest import OciPlatform

@@ -9,15 +9,15 @@ from typing import cast
 
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import LifecycleState, Status
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
 from engine.containers.tracker import ContainerTracker
-from engine.core.containers.container_state import LifecycleState, Status
-from engine.core.runtime.kernel_features import KernelFeatures
+from engine.logs.ports import LogFiles
 from engine.networks.drivers import Drivers
-from engine.ports.logs import LogFiles
-from engine.ports.runtime import MonitoredProcess
+from engine.runtime.core.kernel_features import KernelFeatures
+from engine.runtime.ports.runtime import MonitoredProcess
 from engine.settings import LiveSettings, Settings
 from skep.api.types.containers import ContainerConfig, HostConfig
 from tests.fakes.clock import FakeClock

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from itertools import count
 
 from engine.gateway.core.route import ProxyRoute
-from engine.ports.overlay import NftTransaction
+from engine.overlay.ports.overlay import NftTransaction
 from skep.api.errors import Internal, SkepError
 from skep.api.types.gateway import GatewayReport, HostCertificate
 from skep.api.types.traffic import TaskTraffic

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
+from engine.runtime.ports.host import HostInfo, SupportedLimits, ToolVersion
 
 HOST_INFO = HostInfo(
     engine_id="7d1f0d1e-6a5c-4c1a-9a53-000000000001",

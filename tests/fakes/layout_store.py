@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from engine.core.images.push_plan import encode_manifest
+from engine.images.core.push_plan import encode_manifest
 from skep.api.errors import NotFound
 from skep.api.references import Reference
 from skep.api.types.registry import AuthConfig

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 
-from engine.ports.runtime import (
+from engine.runtime.ports.runtime import (
     CreateContainer,
     ExecSpec,
     MonitoredProcess,

@@ -13,22 +13,22 @@ from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.store import ContainerStore
 from engine.containers.tracker import ContainerTracker
-from engine.core.networks.bindings import PortInUse
-from engine.core.runtime.cdi import CdiSpec
-from engine.core.runtime.kernel_features import Device, KernelFeatures
-from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
 from engine.images.store import ImageStore
 from engine.network_wiring import add_builtin_drivers
+from engine.networks.core.bindings import PortInUse
 from engine.networks.env import NetworksEnv
+from engine.networks.ports.network import BridgeSpec, LinkSpec, QueryHandler, UserNamespace
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
-from engine.ports.network import BridgeSpec, LinkSpec, QueryHandler, UserNamespace
-from engine.ports.runtime import (
+from engine.runtime.core.cdi import CdiSpec
+from engine.runtime.core.kernel_features import Device, KernelFeatures
+from engine.runtime.core.runtime_errors import RuntimeFailed
+from engine.runtime.ports.runtime import (
     CreateContainer,
     MonitoredProcess,
     MonitorExit,

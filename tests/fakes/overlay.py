@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from engine.core.networks.nft_batch import INET
-from engine.core.overlay import esp
-from engine.core.overlay.overlay import KernelTables, TablesChange, VxlanTunnel
+from engine.networks.core.nft_batch import INET
+from engine.networks.core.tunnels import VxlanTunnel
+from engine.networks.ports.flows import FlowKind
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
-from engine.ports.flows import FlowKind
-from engine.ports.overlay import NftTransaction, OverlayNamespaceSpec
+from engine.overlay.core import esp
+from engine.overlay.core.overlay import KernelTables, TablesChange
+from engine.overlay.ports.overlay import NftTransaction, OverlayNamespaceSpec
 from skep.api.errors import SkepError
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from engine.adapters.runtime.pidfd import start_time
+from engine.runtime.adapters.pidfd import start_time
 from tests.integration.node.node import Node
 
 _MAX_DOWNTIME_S = 1.0

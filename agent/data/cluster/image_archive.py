@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from agent.data.restic.process import Write
 from agent.images.documents import export_documents, verify_documents
 from agent.images.wire import ImageDocuments
-from engine.core.images.platform import parse_platform
-from engine.core.images.push_plan import encode_manifest
+from engine.images.core.platform import parse_platform
+from engine.images.core.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.pull import PullRequest, pull_resolved
 from engine.images.retention import get_retention_name

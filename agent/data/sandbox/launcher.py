@@ -16,7 +16,7 @@ import stat
 import sys
 from typing import Final, TypedDict
 
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.process import linux
 
 VOLUME_PATH: Final = "/skep-volume"

@@ -16,7 +16,7 @@ from typing import Final
 
 from agent.data.sandbox import launcher
 from agent.own_program import build_command
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.api.errors import Unsupported
 from skep.process.commands import start_child
 from skep.process.tasks import run_to_completion

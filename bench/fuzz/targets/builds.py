@@ -14,7 +14,7 @@ from engine.builder.linter.lint import check_dockerfile, create_linter
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages
-from engine.core.images.image_config import ImageConfigFile
+from engine.images.core.image_config import ImageConfigFile
 from skep.api.errors import SkepError
 from skep.api.patterns.dockerignore import parse_dockerignore
 from skep.api.patterns.path_patterns import PathPatterns

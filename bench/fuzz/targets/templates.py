@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bench.fuzz.target import Shape, Target
-from engine.core.logs.log_tag import check_tag
+from engine.logs.core.log_tag import check_tag
 from manager.secrets.core.validate import CONFIG_LIMIT_BYTES, check_config_spec
 from manager.services.core.containers import check_container
 from manager.state.core.storable import SPEC_LIMIT_BYTES

@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from engine.core.containers.create_checks import joined_container
-from engine.core.networks.bindings import parse_port_requests
-from engine.core.runtime.mount_record import MountRecord
+from engine.containers.core.create_checks import joined_container
+from engine.networks.core.bindings import parse_port_requests
+from engine.runtime.core.mount_record import MountRecord
 from skep.api.access.fields.mounts import (
     list_bind_requirements,
     list_target_requirements,

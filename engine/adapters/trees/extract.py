@@ -12,7 +12,7 @@ import stat
 from engine.adapters.unpacking import applier, tar
 from engine.adapters.unpacking.source import StreamSource
 from engine.adapters.unpacking.tar import TarEntry
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 
 
 class OverwriteRefused(tar.TarError):

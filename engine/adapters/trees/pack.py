@@ -11,8 +11,8 @@ import stat
 
 from engine.adapters.trees import tarwriter
 from engine.adapters.trees.tarwriter import TarMember, TarWriter
-from engine.core.runtime.file_capabilities import capability_to_container
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.file_capabilities import capability_to_container
+from engine.core.id_maps import IdMaps
 
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _FOLLOW_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC

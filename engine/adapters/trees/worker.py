@@ -66,7 +66,7 @@ def main(arguments: list[str]) -> str | None:
 def _pack(ids: str, root: str, path: str, name: str) -> None:
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
     from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
+    from engine.core.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     chroot_into(int(root))
     output = TarWriter(1)
@@ -77,7 +77,7 @@ def _pack(ids: str, root: str, path: str, name: str) -> None:
 def _pack_rootfs(ids: str, root: str) -> None:
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
     from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
+    from engine.core.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     chroot_into(int(root))
     output = TarWriter(1)
@@ -116,7 +116,7 @@ def _extract(
 
     from engine.adapters.trees.extract import extract  # noqa: PLC0415 per operation
     from engine.adapters.unpacking import source  # noqa: PLC0415 per operation
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
+    from engine.core.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     head = b""
     while len(head) < source.MAGIC_BYTES and (more := next(chunks, b"")):
@@ -169,7 +169,7 @@ def _pack_layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
     from engine.adapters.trees import changes  # noqa: PLC0415 per operation
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
     from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
+    from engine.core.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     scanner = changes.ChangeScanner(_parse_placeholders(placeholders))
     upper_fd, lower_fds = _open_layers_and_chroot(upper, lowers)

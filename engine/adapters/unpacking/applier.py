@@ -15,8 +15,8 @@ import stat
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.tar import TarEntry, TarError, TarSource, format_name
 from engine.adapters.whiteouts import IS_ROOTLESS, OPAQUE_XATTR, is_whiteout
-from engine.core.runtime.file_capabilities import capability_to_host
-from engine.core.runtime.id_maps import IdMaps, UnmappedId
+from engine.core.file_capabilities import capability_to_host
+from engine.core.id_maps import IdMaps, UnmappedId
 
 TYPE_CHECKING = False  # importing `typing` would slow down the worker's startup
 if TYPE_CHECKING:

@@ -49,7 +49,7 @@ def main(arguments: list[str]) -> str | None:
     from engine.adapters.unpacking import applier  # noqa: PLC0415 must be loaded before chroot
     from engine.adapters.unpacking import source as sources  # noqa: PLC0415 needs sys.path
     from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 needs sys.path
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
+    from engine.core.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
 
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     head = os.pread(0, sources.MAGIC_BYTES, 0)

@@ -16,8 +16,8 @@ from engine.builder.attestations.core.manifest import (
 from engine.builder.attestations.core.materials import format_image_purl
 from engine.builder.env import BuildEnv
 from engine.builder.requests import BuildResult, BuiltImage
-from engine.core.images.index_document import as_attestation, create_descriptor, encode_index
-from engine.core.images.push_plan import encode_manifest
+from engine.images.core.index_document import as_attestation, create_descriptor, encode_index
+from engine.images.core.push_plan import encode_manifest
 from engine.images.create_index import store_attestation, store_document
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry

@@ -18,7 +18,7 @@ from engine.builder.plan.options import (
     detect_context_kind,
 )
 from engine.builder.requests import BuildRequest, CacheEntry
-from engine.core.images.platform import parse_platform
+from engine.images.core.platform import parse_platform
 from skep.api.errors import Forbidden, InvalidArgument, Unsupported
 from skep.registry.core.manifest import OciPlatform
 

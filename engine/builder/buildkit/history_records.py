@@ -22,7 +22,7 @@ from engine.builder.buildkit.history import (
 )
 from engine.builder.buildkit.progress import to_status_responses, to_timestamp
 from engine.builder.progress.events import ProgressEvent, Vertex, VertexWarning
-from engine.core.images.platform import format_platform
+from engine.images.core.platform import format_platform
 from protos.buildkit import content_pb2 as wire
 from protos.buildkit.control_pb2 import (
     COMPLETE,

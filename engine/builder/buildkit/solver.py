@@ -28,7 +28,7 @@ from engine.builder.plan.steps import RemoteFile
 from engine.builder.requests import BuildResult, CacheEntry, Export
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.subrequests import run_subrequest
-from engine.core.images.platform import format_platform
+from engine.images.core.platform import format_platform
 from protos.buildkit.control_pb2 import CacheOptions, CacheOptionsEntry, SolveRequest
 from protos.buildkit.gateway_pb2 import Ref, RefMap, Result
 from protos.buildkit.operations_pb2 import Definition, Input, Op, OpMetadata, SourceOp

@@ -14,7 +14,7 @@ from engine.builder.plan.options import (
 )
 from engine.builder.progress.events import CANCELED, ProgressEvent, Vertex, VertexLog, VertexWarning
 from engine.builder.requests import BuildRequest, CacheEntry
-from engine.core.images.platform import format_platform, parse_platform
+from engine.images.core.platform import format_platform, parse_platform
 from skep.api.errors import InvalidArgument
 from skep.api.types.stack_builds import (
     MAX_CONTEXT_FILES,

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import structlog
 
-from engine.adapters.runtime.cgroup import MOUNT, is_unified, list_hierarchies
 from engine.builder.executor.cgroup_limits import SWAP_FILES, CgroupLimits, render_limit_files
+from engine.runtime.adapters.cgroup import MOUNT, is_unified, list_hierarchies
 from skep.api.errors import Internal
 from skep.process.tasks import finish_in_thread
 

@@ -10,13 +10,13 @@ from pathlib import Path
 from engine.builder.env import BuildEnv
 from engine.builder.executor.runc import OutputHandler
 from engine.containers.env import ContainersEnv
-from engine.core.images.binfmt import (
+from engine.images.core.binfmt import (
     HEADER_BYTES,
     detect_platform,
     emulated_platforms,
     parse_handlers,
 )
-from engine.core.images.platform import format_platform, matches_platform
+from engine.images.core.platform import format_platform, matches_platform
 from skep.api.errors import Unsupported
 from skep.registry.core.manifest import OciPlatform
 

@@ -18,7 +18,7 @@ from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.mounts import FilePermissions
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
 from engine.builder.snapshots.mount_points import MountStub
-from engine.core.runtime.oci_mounts import SpecMount
+from engine.runtime.core.oci_mounts import SpecMount
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_id
 

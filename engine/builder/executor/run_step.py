@@ -27,10 +27,10 @@ from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.oci_spec import MountedRootfs, lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
-from engine.core.runtime.oci_mounts import SpecMount
-from engine.core.runtime.runtime_errors import RuntimeFailed
-from engine.core.runtime.users import ProcessUser
 from engine.networks.sandbox import Sandbox
+from engine.runtime.core.oci_mounts import SpecMount
+from engine.runtime.core.runtime_errors import RuntimeFailed
+from engine.runtime.core.users import ProcessUser
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Expired
 from skep.process.tasks import run_to_completion

@@ -17,15 +17,15 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from engine.adapters.runtime import pidfd
-from engine.adapters.runtime.cgroup import MigrationWarmup
-from engine.adapters.runtime.runtime_command import (
+from engine.runtime.adapters import pidfd
+from engine.runtime.adapters.cgroup import MigrationWarmup
+from engine.runtime.adapters.runtime_command import (
     build_global_arguments,
     find_binary,
     get_runtime_name,
     state_root,
 )
-from engine.core.runtime.runtime_errors import RuntimeFailed, exit_code_for_error, parse_last_error
+from engine.runtime.core.runtime_errors import RuntimeFailed, exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
 from skep.api.errors import Internal
 from skep.process import linux

@@ -14,16 +14,16 @@ from msgspec.structs import replace
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import RunCommand
 from engine.containers.cgroups import default_cgroupns_mode
+from engine.containers.core.container_state import LifecycleState
+from engine.containers.core.etc_files import build_hosts_file
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import render_resolv_conf
 from engine.containers.host_checks import check_host_config
 from engine.containers.oci_spec import MountedRootfs, gather_spec_input, with_apparmor_profile
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import LifecycleState
-from engine.core.containers.etc_files import build_hosts_file
-from engine.core.runtime.oci_mounts import SpecMount
-from engine.core.runtime.oci_spec import build_spec
 from engine.networks.sandbox import Sandbox
+from engine.runtime.core.oci_mounts import SpecMount
+from engine.runtime.core.oci_spec import build_spec
 from skep.api.errors import Forbidden
 from skep.api.types.containers import ContainerConfig, HostConfig, Ulimit
 from skep.api.types.networks import EndpointSettings

@@ -32,7 +32,7 @@ from engine.builder.progress.journal import (
     report_step,
 )
 from engine.builder.requests import STAGE_IDS, BuildResult, Export
-from engine.core.images.image_names import parse_new_tag
+from engine.images.core.image_names import parse_new_tag
 from engine.images.push import ManifestHook, push
 from engine.images.upload import PushTarget
 from skep.api.access.unrestricted import UNRESTRICTED

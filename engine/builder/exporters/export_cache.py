@@ -31,8 +31,8 @@ from engine.builder.sources.blob_stores import (
     open_client_store,
     open_registry_store,
 )
-from engine.core.images.index_document import create_descriptor
-from engine.core.images.push_plan import encode_manifest
+from engine.images.core.index_document import create_descriptor
+from engine.images.core.push_plan import encode_manifest
 from engine.images.progress import NO_PROGRESS
 from engine.images.register import LayerBlob
 from engine.images.release import release

@@ -14,8 +14,8 @@ from engine.builder.exporters.export_cache import embed_inline_cache
 from engine.builder.exporters.layers import prepare_image_layers
 from engine.builder.progress.events import IMAGE_EXISTS
 from engine.builder.requests import BuiltImage
-from engine.core.images.image_config import encode_config
 from engine.core.timestamps import format_utc
+from engine.images.core.image_config import encode_config
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk

@@ -14,7 +14,7 @@ from engine.builder.exporters.image import ReportStatus, export_image
 from engine.builder.exporters.layers import GZIP, convert_blob
 from engine.builder.plan.export_options import get_index_annotations, get_manifest_annotations
 from engine.builder.requests import BuildResult
-from engine.core.images.platform import matches_platform
+from engine.images.core.platform import matches_platform
 from engine.images.create_index import IndexSpec, PlatformImage, create_index, store_document
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event

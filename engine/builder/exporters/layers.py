@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from engine.builder.cache.prune import remove_duplicate_layers
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
-from engine.core.images.image_config import chain_ids
-from engine.core.images.push_plan import detect_compression
+from engine.images.core.image_config import chain_ids
+from engine.images.core.push_plan import detect_compression
+from engine.images.ports import Layer
 from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer
-from engine.ports.archiver import LayerPaths
-from engine.ports.storage import Layer
+from engine.runtime.ports.archiver import LayerPaths
 from skep.api.errors import Conflict, Unsupported
 from skep.process.tasks import run_to_completion
 

@@ -11,8 +11,8 @@ from engine.builder.env import BuildEnv
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.snapshots.views import view_layers
-from engine.core.images.platform import format_platform
-from engine.ports.archiver import StoppedRootfs
+from engine.images.core.platform import format_platform
+from engine.runtime.ports.archiver import StoppedRootfs
 from skep.api.errors import Conflict
 
 _END_OF_ARCHIVE = bytes(1024)

@@ -23,7 +23,7 @@ from engine.adapters.unpacking.source import (
 )
 from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.select_sources import open_source
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.process.linux import IS_ROOTLESS, ROOTLESS_OVERLAY_OPTIONS, mount
 
 TYPE_CHECKING = False  # importing typing would slow down the worker process

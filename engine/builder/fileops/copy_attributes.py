@@ -7,8 +7,8 @@ import stat
 
 from engine.builder.fileops.core.chmod import ChmodSpec
 from engine.builder.fileops.xattrs import CAPABILITY_XATTR, read_xattrs, set_xattr
-from engine.core.runtime.file_capabilities import capability_to_host
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.file_capabilities import capability_to_host
+from engine.core.id_maps import IdMaps
 
 TYPE_CHECKING = False  # importing typing would slow down the worker process
 

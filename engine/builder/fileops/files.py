@@ -33,7 +33,7 @@ from engine.builder.fileops.hash_cache import (
 from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.select_sources import MissingPath, read_small_file
 from engine.builder.plan import steps
-from engine.core.runtime.id_maps import IdMaps, UnmappedId
+from engine.core.id_maps import IdMaps, UnmappedId
 from skep.api.errors import InvalidArgument
 from skep.api.patterns import wildcards
 

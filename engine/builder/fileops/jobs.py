@@ -18,7 +18,7 @@ from engine.builder.fileops.core.chmod import ChmodSpec
 from engine.builder.fileops.hash_cache import HashCache
 from engine.builder.fileops.layer_directory import LayerDirectory
 from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, open_source, select_sources
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 
 TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:

@@ -26,8 +26,8 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 from engine.builder.plan.unset import apply_reset
-from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
-from engine.core.images.platform import normalize_platform
+from engine.images.core.image_config import ConfigRootFS, ImageConfigFile
+from engine.images.core.platform import normalize_platform
 from skep.api.types.containers import ContainerConfig
 from skep.registry.core.manifest import OciPlatform
 

@@ -29,7 +29,7 @@ from engine.builder.dockerfile.instructions import (
     SimpleInstruction,
 )
 from engine.builder.plan.state import StageState
-from engine.core.containers.health import format_duration
+from engine.containers.core.health import format_duration
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import HealthConfig
 

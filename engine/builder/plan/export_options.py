@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from engine.core.images.platform import normalize_platform, parse_platform
+from engine.images.core.platform import normalize_platform, parse_platform
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.go_text import parse_bool
 from skep.registry.core.manifest import OciPlatform

@@ -26,7 +26,7 @@ from engine.builder.plan.steps import (
     list_inputs,
 )
 from engine.builder.plan.walk_stages import plan_stages
-from engine.core.images.image_config import ImageConfigFile
+from engine.images.core.image_config import ImageConfigFile
 from skep.registry.core.manifest import OciPlatform
 
 

@@ -28,7 +28,7 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 from engine.builder.plan.walk_stages import PlannedStages
-from engine.core.images.platform import format_platform
+from engine.images.core.platform import format_platform
 from skep.api.errors import InvalidArgument
 from skep.api.go_text import parse_bool
 from skep.api.references import parse_normalized

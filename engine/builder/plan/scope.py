@@ -13,7 +13,7 @@ from engine.builder.linter.warnings import Linter
 from engine.builder.plan.export_options import parse_epoch_s
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BaseImage, ImageRequest
-from engine.core.images.platform import format_platform, normalize_platform
+from engine.images.core.platform import format_platform, normalize_platform
 from skep.api.errors import InvalidArgument
 from skep.registry.core.manifest import OciPlatform
 

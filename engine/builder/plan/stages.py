@@ -13,7 +13,7 @@ from engine.builder.plan.git_url import is_git_url
 from engine.builder.plan.options import CONTEXT, BuildOptions
 from engine.builder.plan.scope import PlatformScope
 from engine.builder.plan.steps import GitFiles, ImageRequest, LocalFiles, RemoteFile, Source
-from engine.core.images.platform import format_platform, parse_platform
+from engine.images.core.platform import format_platform, parse_platform
 from skep.api.errors import InvalidArgument
 from skep.api.references import parse_normalized
 from skep.api.url_credentials import redact_credentials

@@ -27,8 +27,8 @@ from engine.builder.plan.steps import (
     RunCommand,
     UseImage,
 )
-from engine.core.images.image_config import History, ImageConfigFile
-from engine.core.images.platform import format_platform
+from engine.images.core.image_config import History, ImageConfigFile
+from engine.images.core.platform import format_platform
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import ContainerConfig
 from skep.api.url_credentials import redact_credentials

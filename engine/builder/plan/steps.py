@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from engine.builder.dockerfile.instructions import LineRange
-from engine.core.images.image_config import ImageConfigFile
+from engine.images.core.image_config import ImageConfigFile
 from skep.registry.core.manifest import OciPlatform
 
 

@@ -15,11 +15,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from engine.adapters.images.disk_usage import measure_usage
-from engine.adapters.images.overlayfs import OverlaySnapshotter, new_staging_path
 from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.snapshots.mount_points import MountStub, create_mount_points
+from engine.images.adapters.disk_usage import measure_usage
+from engine.images.adapters.overlayfs import OverlaySnapshotter, new_staging_path
 from skep.api.errors import InvalidArgument
 from skep.process.linux import mount
 from skep.process.tasks import run_to_completion

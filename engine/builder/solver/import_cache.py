@@ -27,8 +27,8 @@ from engine.builder.sources.blob_stores import (
     open_client_store,
     open_registry_store,
 )
-from engine.core.images.image_config import chain_id
-from engine.core.images.pull_plan import LayerPlan
+from engine.images.core.image_config import chain_id
+from engine.images.core.pull_plan import LayerPlan
 from engine.images.record import ImageRecord
 from engine.images.release import release
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -14,8 +14,8 @@ from engine.builder.progress.events import Vertex, VertexStatus
 from engine.builder.progress.journal import ProgressJournal, compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest, BuiltImage
 from engine.builder.sources.oci_layout import OCI_LAYOUT_SCHEME, fetch_from_layout
-from engine.core.images.image_config import parse_image_config
-from engine.core.images.platform import parse_platform
+from engine.images.core.image_config import parse_image_config
+from engine.images.core.platform import parse_platform
 from engine.images.pull import pull
 from engine.images.record import ImageRecord
 from engine.images.release import release

@@ -6,11 +6,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from engine.builder.client import BuildClient, get_registry_auth
-from engine.core.images.pull_plan import LayerPlan, choose_manifest
+from engine.images.core.pull_plan import LayerPlan, choose_manifest
 from engine.images.env import ImagesEnv
 from engine.images.fetch import download_blob, fetch_layer
+from engine.images.ports import Layer
 from engine.images.progress import ProgressOutput
-from engine.ports.storage import Layer
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_id
 from skep.api.references import Reference

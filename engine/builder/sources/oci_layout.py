@@ -9,9 +9,9 @@ from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.builder.sources.blob_stores import RemoteBlobStore, open_client_store
-from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
-from engine.core.images.platform import parse_platform
-from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
+from engine.images.core.image_config import MAX_CONFIG_BYTES, parse_image_config
+from engine.images.core.platform import parse_platform
+from engine.images.core.pull_plan import LayerPlan, check_image, plan_layers
 from engine.images.progress import ProgressOutput
 from engine.images.release import release
 from skep.api.errors import InvalidArgument

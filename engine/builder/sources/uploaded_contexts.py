@@ -20,7 +20,7 @@ from engine.builder.client import (
 )
 from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.options import CONTEXT
-from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
+from engine.runtime.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
 from skep.api.errors import InvalidArgument, NotFound, Unsupported
 from skep.api.ids import new_id
 from skep.api.patterns import path_patterns

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine, parse_record_time
-from engine.core.logs.log_renderer import PREFIX_BYTES, TIMESTAMP_BYTES
 from engine.core.timestamps import format_utc
+from engine.logs.core.line_reader import BufferedOutput, LineReader, LogLine, parse_record_time
+from engine.logs.core.log_renderer import PREFIX_BYTES, TIMESTAMP_BYTES
 from skep.api.types.containers import ContainerInspectResponse
 
 # Matches consecutive full-line records with the same prefix, or else any single record.

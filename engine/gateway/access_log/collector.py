@@ -15,12 +15,12 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.access_log.core.records import LogRecord
 from engine.gateway.access_log.core.sampling import Sampler
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.haproxy.access_log import COLLECTOR_ADDRESS
+from engine.networks.adapters.netns import enter_network
 from skep.api.errors import Internal
 from skep.process.clock import Clock
 from skep.process.tasks import finish_in_thread

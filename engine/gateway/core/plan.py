@@ -8,8 +8,8 @@ from ipaddress import ip_address, ip_network
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.overlay.port_subnets import SubnetsByPort
 from engine.gateway.core.route import ProxyRoute
+from engine.overlay.core.port_subnets import SubnetsByPort
 from skep.api.addresses import get_ip_version
 from skep.api.types.gateway import HttpRoute, gateway_id
 from skep.api.types.overlay import Member, OverlayService, OverlayUpdate

@@ -19,13 +19,13 @@ from typing import Final
 
 from msgspec import Struct
 
-from engine.core.networks.nft_batch import NftBatch, replace_table_script
-from engine.core.overlay.port_subnets import (
+from engine.gateway.core.plan import RoutePlan
+from engine.networks.core.nft_batch import NftBatch, replace_table_script
+from engine.overlay.core.port_subnets import (
     format_subnet_rules,
     format_subnet_sets,
     list_subnet_elements,
 )
-from engine.gateway.core.plan import RoutePlan
 from skep.api.addresses import get_ip_version
 
 Elements = Mapping[tuple[str, str], str]

@@ -18,9 +18,6 @@ from typing import Final, Never
 
 import structlog
 
-from engine.adapters.network.netlink_attributes import parse_attributes
-from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
-from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.backends import parse_server_address
 from engine.gateway.core.haproxy.dead_peers import (
@@ -31,6 +28,9 @@ from engine.gateway.core.haproxy.dead_peers import (
 )
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from engine.gateway.haproxy.worker import HaProxyWorker
+from engine.networks.adapters.netlink_attributes import parse_attributes
+from engine.networks.adapters.netlink_socket import NetlinkMessage, NetlinkSocket
+from engine.networks.adapters.netns import enter_network
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 

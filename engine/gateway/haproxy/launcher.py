@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from engine.adapters.own_thread import run_in_new_thread
-from engine.adapters.runtime import pidfd
 from engine.gateway.haproxy import files, process
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
+from engine.runtime.adapters import pidfd
 from skep.process import linux
 from skep.process.clock import Clock
 from skep.process.tasks import finish_in_thread

@@ -11,9 +11,9 @@ from typing import Final
 
 import structlog
 
-from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.slots import RouteSlot
+from engine.networks.adapters.netns import enter_network
 from skep.api.errors import SkepError
 from skep.api.types.gateway import TaskProtocol
 from skep.process.backoff import Backoff

@@ -20,9 +20,9 @@ from typing import Final
 
 import structlog
 
-from engine.adapters.network.netns import enter_network
-from engine.adapters.runtime.cgroup import move_to_cgroup
 from engine.gateway.core.haproxy.config import PGID_FILE, SCRIPT, HostCapabilities
+from engine.networks.adapters.netns import enter_network
+from engine.runtime.adapters.cgroup import move_to_cgroup
 from skep.api.errors import Unsupported
 
 log = structlog.get_logger(__name__)

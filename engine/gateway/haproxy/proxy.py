@@ -16,7 +16,6 @@ from typing import Final
 
 import structlog
 
-from engine.adapters.runtime import pidfd
 from engine.gateway.access_log.collector import AccessLogCollector
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.haproxy.config import CHROOT, render_static_files
@@ -38,6 +37,7 @@ from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.traffic_reader import TrafficReader
 from engine.gateway.haproxy.worker import HaProxyWorker
 from engine.gateway.passwords.checker import serve_password_checks
+from engine.runtime.adapters import pidfd
 from skep.api.errors import Internal
 from skep.api.types.gateway import GatewayReport, HostCertificate
 from skep.api.types.traffic import TaskTraffic

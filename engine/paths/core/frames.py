@@ -19,7 +19,7 @@ from functools import lru_cache
 from ipaddress import ip_address
 from typing import Final
 
-from engine.core.networks.link_names import derive_endpoint_mac
+from engine.networks.core.link_names import derive_endpoint_mac
 from engine.paths.core.routes import Route
 from skep.api.addresses import get_ip_version
 

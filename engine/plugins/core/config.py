@@ -8,9 +8,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from engine.core.runtime import capabilities
-from engine.core.runtime.environment import merge_env
 from engine.plugins.core.record import PluginRecord
+from engine.runtime.core import capabilities
+from engine.runtime.core.environment import merge_env
 from skep.api.errors import InvalidArgument
 from skep.api.mount_targets import clean_target
 from skep.api.types.plugins import (

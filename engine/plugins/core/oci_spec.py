@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from engine.core.runtime.kernel_features import Device, KernelFeatures
-from engine.core.runtime.oci_spec import HOST, Namespaces, SpecInput, build_spec
-from engine.core.runtime.users import ProcessUser
 from engine.plugins.core.config import resolve_settings
 from engine.plugins.core.record import PluginPaths, PluginRecord
+from engine.runtime.core.kernel_features import Device, KernelFeatures
+from engine.runtime.core.oci_spec import HOST, Namespaces, SpecInput, build_spec
+from engine.runtime.core.users import ProcessUser
 from skep.api.errors import InvalidArgument
 from skep.api.mount_targets import clean_target
 from skep.api.types.containers import ContainerConfig, DeviceMapping, HostConfig

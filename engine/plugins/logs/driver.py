@@ -14,11 +14,11 @@ from pathlib import Path
 
 import structlog
 
-from engine.core.logs.log_drivers import LineEncoder
-from engine.core.logs.log_source import LogSource
+from engine.logs.core.log_drivers import LineEncoder
+from engine.logs.core.log_source import LogSource
+from engine.logs.ports import LogConnection
 from engine.plugins.logs.core.protocol import LoggerInfo, LoggerResponse, encode_entry
 from engine.plugins.logs.fifo import FifoConnection
-from engine.ports.logs import LogConnection
 from engine.ports.plugins import Plugin, PluginNotFound, PluginRefused, Plugins
 from skep.api.errors import SkepError, Unavailable
 from skep.api.http.bodies import build_json_decoder

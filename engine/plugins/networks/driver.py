@@ -10,18 +10,19 @@ from contextlib import ExitStack, contextmanager, suppress
 import structlog
 from msgspec.structs import replace
 
-from engine.core.networks.network_options import NoSuchNetworkDriver, choose_interface_names
 from engine.networks.addresses import (
     claim_addresses,
     find_address_in_subnet,
     release_addresses,
     with_mac,
 )
+from engine.networks.core.network_options import NoSuchNetworkDriver, choose_interface_names
 from engine.networks.create import get_ipam_driver
 from engine.networks.default_gateway import DefaultGateways, choose_gateways
 from engine.networks.driver import DriverRules, EndpointOwner, PluginDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.link import build_link_spec
+from engine.networks.ports.network import LinkSpec
 from engine.networks.reconfigure import pair_with_networks
 from engine.networks.record import EndpointRecord, NetworkRecord, PoolRecord, SandboxRecord
 from engine.plugins.networks.calls import check_response, send
@@ -44,7 +45,6 @@ from engine.plugins.networks.core.protocol import (
 )
 from engine.plugins.networks.ipam import NULL_DRIVER, IpamClient
 from engine.plugins.networks.undo_log import UndoLog
-from engine.ports.network import LinkSpec
 from engine.ports.plugins import PluginMethodMissing, PluginNotFound, Plugins
 from engine.ports.records import Records
 from skep.api.errors import InvalidArgument, SkepError, Unavailable

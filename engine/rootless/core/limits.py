@@ -5,7 +5,7 @@ Docker discards such limits with a warning, but tasks and build steps have no pl
 
 from __future__ import annotations
 
-from engine.core.runtime.kernel_features import KernelFeatures
+from engine.runtime.core.kernel_features import KernelFeatures
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import HostConfig
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from engine.core.networks.nft_batch import replace_table_script
+from engine.networks.core.nft_batch import replace_table_script
 from engine.wireguard.core.addresses import get_slot_subnet
 from skep.api.types.wireguard import WIREGUARD_BLOCK, WIREGUARD_NODE_SUBNET, WireGuardConfig
 

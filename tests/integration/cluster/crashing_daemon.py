@@ -87,9 +87,9 @@ def _install_hooks(path: str) -> None:
 def _count_calls(count_step: Callable[..., None]) -> None:
     from agent.overlay.sync import OverlaySync  # noqa: PLC0415  (after the tests' own imports)
     from engine.adapters.database import DatabaseRecords  # noqa: PLC0415
-    from engine.adapters.network import netns  # noqa: PLC0415
-    from engine.adapters.network.netlink_socket import NetlinkSocket  # noqa: PLC0415
-    from engine.adapters.network.nft_context import NftContext  # noqa: PLC0415
+    from engine.networks.adapters import netns  # noqa: PLC0415
+    from engine.networks.adapters.netlink_socket import NetlinkSocket  # noqa: PLC0415
+    from engine.networks.adapters.nft_context import NftContext  # noqa: PLC0415
 
     for owner, name in (
         (NetlinkSocket, "send"), (NftContext, "run"), (DatabaseRecords, "_commit"),

@@ -32,7 +32,7 @@ from typing import Any
 
 import pytest
 
-from engine.adapters.network.netns import enter_network
+from engine.networks.adapters.netns import enter_network
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run

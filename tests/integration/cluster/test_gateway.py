@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.network.netns import enter_network
 from engine.gateway.core.haproxy.slots import FIRST_PORT
+from engine.networks.adapters.netns import enter_network
 from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.gateway import (
     Connection,

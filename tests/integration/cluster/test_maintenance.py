@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from engine.adapters.network.netns import enter_network
+from engine.networks.adapters.netns import enter_network
 from tests.integration.cluster.gateway import (
     host_netns,
     load_web,

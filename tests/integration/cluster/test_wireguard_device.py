@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from engine.core.networks.routing_filter import block_routing_script
+from engine.networks.core.routing_filter import block_routing_script
 from tests.integration.cluster.cleartext import capture_cleartext
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.wireguard_nodes import (

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from engine.adapters.network.netns import enter_network
-from engine.core.networks.dns_message import A, pack_answer, parse_query
+from engine.networks.adapters.netns import enter_network
+from engine.networks.core.dns_message import A, pack_answer, parse_query
 
 RESOLVER = "127.0.0.11", 53
 

@@ -10,9 +10,9 @@ from typing import Any
 
 import msgspec
 
-from engine.adapters.images.blobs import FileBlobStore
-from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.events.bus import EventBus
+from engine.images.adapters.blobs import FileBlobStore
+from engine.images.adapters.overlayfs import OverlaySnapshotter
 from engine.images.env import ContainerImageRef, ImagesEnv
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit

@@ -10,24 +10,24 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from engine.adapters.network.dns_server import DnsServers
-from engine.adapters.network.host_ports import BoundPorts
-from engine.adapters.network.host_ruleset import HostRuleset
-from engine.adapters.network.links import KernelLinks
-from engine.adapters.network.nftables import Nftables
-from engine.adapters.overlay.esp import KernelEsp
-from engine.adapters.overlay.health_ports import HealthServers
-from engine.adapters.overlay.overlays import KernelOverlayNamespaces
-from engine.adapters.overlay.sandbox_nft import SandboxNft
-from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
 from engine.keeper.wiring import HostKeeper
 from engine.network_wiring import add_builtin_drivers
+from engine.networks.adapters.dns_server import DnsServers
+from engine.networks.adapters.host_ports import BoundPorts
+from engine.networks.adapters.host_ruleset import HostRuleset
+from engine.networks.adapters.links import KernelLinks
+from engine.networks.adapters.nftables import Nftables
 from engine.networks.bridge import build_bridge_spec
 from engine.networks.env import NetworksEnv
 from engine.networks.restore import restore, shut_down
 from engine.networks.sandbox import HOST_NETNS, SandboxRequest
 from engine.networks.store import NetworkStore
+from engine.overlay.adapters.esp import KernelEsp
+from engine.overlay.adapters.health_ports import HealthServers
+from engine.overlay.adapters.overlays import KernelOverlayNamespaces
+from engine.overlay.adapters.sandbox_nft import SandboxNft
+from engine.overlay.adapters.tracked_flows import KernelFlows
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from msgspec import UNSET
 
-from engine.adapters.network.netns import enter_network
+from engine.networks.adapters.netns import enter_network
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.env import NetworksEnv
 from engine.networks.open_sandbox import open_sandbox

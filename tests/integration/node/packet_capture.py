@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.overlay.esp import KernelEsp
+from engine.overlay.adapters.esp import KernelEsp
 from tests.integration.node.frame_kinds import describe_frame
 from tests.integration.node.overlay_harness import in_namespace
 

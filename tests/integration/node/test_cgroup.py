@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.runtime.cgroup import MigrationWarmup, move_to_cgroup
+from engine.runtime.adapters.cgroup import MigrationWarmup, move_to_cgroup
 from tests.support.waiting import TIMEOUT_SCALE
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="groups belong to root")
@@ -35,7 +35,7 @@ async def test_migration_warmup_does_not_change_our_cgroups() -> None:
 async def test_migration_warmup_tolerates_a_host_without_cgroups(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("engine.adapters.runtime.cgroup.MOUNT", Path("/nonexistent"))
+    monkeypatch.setattr("engine.runtime.adapters.cgroup.MOUNT", Path("/nonexistent"))
     warmup = MigrationWarmup()
 
     warmup.prepare()

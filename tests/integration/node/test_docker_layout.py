@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
-from engine.adapters.images.overlayfs import OverlaySnapshotter
+from engine.images.adapters.overlayfs import OverlaySnapshotter
 from tests.integration.node.node import Node
 
 

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from engine.core.overlay.esp import NAMESPACE_TABLE, namespace_filter_script
 from engine.keeper.wiring import HostKeeper
+from engine.overlay.core.esp import NAMESPACE_TABLE, namespace_filter_script
 from engine.overlay.doctor import diagnose
 from engine.overlay.encryption import set_keys
 from engine.overlay.networks import put_overlay

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from engine.adapters.network.nftables import ForeignTable, Nftables
+from engine.networks.adapters.nftables import ForeignTable, Nftables
 from tests.integration.node.network_harness import run
 from tests.integration.node.node import Node
 

@@ -19,8 +19,8 @@ import zstandard
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from engine.adapters.images.overlayfs import OverlaySnapshotter
-from engine.ports.storage import Layer
+from engine.images.adapters.overlayfs import OverlaySnapshotter
+from engine.images.ports import Layer
 from skep.api.errors import InvalidArgument
 from tests.support.examples import scaled
 from tests.support.waiting import wait_until

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.images.overlayfs import OverlaySnapshotter
-from engine.core.images.image_config import chain_ids
-from engine.core.runtime.id_maps import IdMap, IdMaps
+from engine.core.id_maps import IdMap, IdMaps
+from engine.images.adapters.overlayfs import OverlaySnapshotter
+from engine.images.core.image_config import chain_ids
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,

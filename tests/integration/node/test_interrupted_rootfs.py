@@ -6,12 +6,12 @@ import sys
 from contextlib import closing
 from itertools import count
 
-from engine.adapters.images.overlayfs import OverlaySnapshotter
+from engine.images.adapters.overlayfs import OverlaySnapshotter
 from tests.integration.node.images import ImageFile, make_layer
 
 _PREPARE_UNTIL_KILLED = """
 import asyncio, itertools, os, pathlib, signal, sys, threading
-from engine.adapters.images.overlayfs import OverlaySnapshotter
+from engine.images.adapters.overlayfs import OverlaySnapshotter
 
 calls = itertools.count()
 

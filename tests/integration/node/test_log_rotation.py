@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.logs.log_rotator import DiskLogRotator
+from engine.logs.adapters.log_rotator import DiskLogRotator
 from skep.api.errors import Internal
 from tests.integration.node.node import Node
 from tests.support.waiting import wait_until

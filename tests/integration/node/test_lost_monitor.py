@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.runtime.pidfd import start_time
+from engine.runtime.adapters.pidfd import start_time
 from tests.integration.node.node import Node
 from tests.support.waiting import wait_until
 

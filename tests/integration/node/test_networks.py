@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from engine.core.networks.firewall import PortMapping
 from engine.networks.close_sandbox import close_sandbox
+from engine.networks.core.firewall import PortMapping
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.publish import PublishingFailed

@@ -11,13 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.network.netlink_socket import NetlinkSocket
-from engine.core.networks.link_names import mac_from_ipv4
-from engine.core.overlay.overlay import VniInUse, VxlanPortInUse, VxlanTunnel
+from engine.networks.adapters.netlink_socket import NetlinkSocket
+from engine.networks.core.link_names import mac_from_ipv4
+from engine.networks.core.tunnels import VxlanTunnel
 from engine.networks.create import create
 from engine.networks.inspect import inspect
+from engine.overlay.core.overlay import VniInUse, VxlanPortInUse
 from engine.overlay.networks import put_overlay
-from engine.ports.overlay import OverlayNamespaceSpec
+from engine.overlay.ports.overlay import OverlayNamespaceSpec
 from skep.api.types.networks import NetworkCreateRequest
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (

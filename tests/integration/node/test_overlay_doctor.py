@@ -8,7 +8,7 @@ from itertools import count
 
 import pytest
 
-from engine.core.networks.link_names import mac_from_ipv4
+from engine.networks.core.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import set_services
 from skep.api.types.overlay import OverlayService

@@ -13,8 +13,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from engine.core.networks.link_names import mac_from_ipv4
-from engine.core.overlay.overlay import EncryptionUnavailable, default_mtu
+from engine.networks.core.link_names import mac_from_ipv4
+from engine.overlay.core.overlay import EncryptionUnavailable, default_mtu
 from engine.overlay.doctor import diagnose
 from engine.overlay.encryption import set_keys
 from skep.api.types.overlay import OverlayKey

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.overlay.conntrack import Conntrack
 from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.overlay.adapters.conntrack import Conntrack
 from engine.overlay.flows import delete_unanswered_flows
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay

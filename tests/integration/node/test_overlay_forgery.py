@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from engine.core.networks.link_names import mac_from_ipv4
+from engine.networks.core.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import remove_overlay
 from skep.api.node_networks import PREDEFINED_NETWORK_IDS

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.network import nft_context
+from engine.networks.adapters import nft_context
+from engine.networks.ports.flows import FlowKind
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX
 from engine.overlay.doctor import diagnose
 from engine.overlay.flows import age_flows
@@ -24,7 +25,6 @@ from engine.overlay.ingress import (
     set_published_services,
 )
 from engine.overlay.networks import put_overlay
-from engine.ports.flows import FlowKind
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run

@@ -16,8 +16,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from engine.core.networks.link_names import mac_from_ipv4
-from engine.core.overlay.source_filter import derive_link_local
+from engine.networks.core.link_names import mac_from_ipv4
+from engine.overlay.core.source_filter import derive_link_local
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import put_overlay
 from tests.integration.cluster.lan import run

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from engine.core.overlay.addressing import TunnelAddressing
+from engine.overlay.core.addressing import TunnelAddressing
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import put_overlay
 from engine.overlay.wireguard import set_addressing

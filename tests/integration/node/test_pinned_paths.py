@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.pinned_paths import BindMountPinner
+from engine.volumes.adapters.pinned_paths import BindMountPinner
 from skep.api.errors import InvalidArgument, NotFound
 from skep.process import linux
 

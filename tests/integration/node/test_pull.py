@@ -17,9 +17,9 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from engine.adapters.images.blobs import FileBlobStore
-from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.events.bus import EventBus
+from engine.images.adapters.blobs import FileBlobStore
+from engine.images.adapters.overlayfs import OverlaySnapshotter
 from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull

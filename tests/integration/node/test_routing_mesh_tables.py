@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from engine.adapters.overlay.sandbox_nft import SandboxNft
-from engine.core.overlay.mesh import MeshTable
+from engine.overlay.adapters.sandbox_nft import SandboxNft
+from engine.overlay.core.mesh import MeshTable
 from tests.integration.cluster.lan import run
 
 PORTS = {("tcp", 8080), ("udp", 53), ("sctp", 7)}

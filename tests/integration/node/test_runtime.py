@@ -15,15 +15,15 @@ from typing import Any
 
 import pytest
 
-from engine.adapters.kernel import read_features
-from engine.adapters.runtime.bundles import BundleDirectories
-from engine.adapters.runtime.conmon import Conmon
-from engine.adapters.runtime.conmon_stream import ConmonStream
-from engine.adapters.runtime.runc import Runc
-from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process, build_spec
-from engine.core.runtime.runtime_errors import RuntimeFailed
-from engine.core.runtime.users import ProcessUser
-from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
+from engine.runtime.adapters.bundles import BundleDirectories
+from engine.runtime.adapters.conmon import Conmon
+from engine.runtime.adapters.conmon_stream import ConmonStream
+from engine.runtime.adapters.kernel import read_features
+from engine.runtime.adapters.runc import Runc
+from engine.runtime.core.oci_spec import Namespaces, SpecInput, build_exec_process, build_spec
+from engine.runtime.core.runtime_errors import RuntimeFailed
+from engine.runtime.core.users import ProcessUser
+from engine.runtime.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from skep.api.types.containers import ContainerConfig, HostConfig
 from tests.support.waiting import TIMEOUT_SCALE
@@ -576,7 +576,7 @@ async def test_monitor_is_killed_if_a_start_is_cancelled_during_the_move_to_its_
     async with monitor.spawn(spec) as create:
         creating = asyncio.ensure_future(create())
         monkeypatch.setattr(
-            "engine.adapters.runtime.conmon.move_to_cgroup",
+            "engine.runtime.adapters.conmon.move_to_cgroup",
             lambda *_: loop.call_soon_threadsafe(creating.cancel),
         )
         await asyncio.wait([creating])

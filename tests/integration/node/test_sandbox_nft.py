@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from engine.adapters.overlay.sandbox_nft import SandboxNft
-from engine.ports.overlay import NftTransaction
+from engine.overlay.adapters.sandbox_nft import SandboxNft
+from engine.overlay.ports.overlay import NftTransaction
 from tests.integration.cluster.lan import run
 
 

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from engine.adapters.images.overlayfs import OverlaySnapshotter
+from engine.images.adapters.overlayfs import OverlaySnapshotter
 from skep.api.errors import Internal
 
 

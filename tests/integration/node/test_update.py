@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from engine.adapters.runtime.stats_files import parse_counter_paths
+from engine.runtime.adapters.stats_files import parse_counter_paths
 from tests.integration.node.node import Node
 
 SLEEPER = ("busybox", "sleep", "1000")

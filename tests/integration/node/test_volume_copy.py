@@ -22,8 +22,8 @@ from agent.data.env import DataEnv, StepProgress
 from agent.peers.client import PeerDialer
 from agent.peers.server import PeerServer
 from engine.adapters.mounts import detach, mount_private_tmpfs
-from engine.adapters.volume_disk import LocalVolumeDisk
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
+from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
 from skep.api.errors import Conflict, NoSpaceLeft, Unavailable, Unsupported
 from skep.api.types.volume_steps import CopyVolumes, OfferVolumes, VolumeDefinition

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.large_tree_copy import copy_in_process
-from engine.adapters.volume_disk import LocalVolumeDisk
+from engine.volumes.adapters.disk import LocalVolumeDisk
 from skep.api.errors import Internal
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

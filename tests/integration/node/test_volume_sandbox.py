@@ -11,7 +11,7 @@ from asyncio.subprocess import PIPE
 import pytest
 
 from agent.data.sandbox.process import ProgramMissing, VolumeMount, run_in_sandbox
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from engine.builder.attestations.core.materials import to_digest_set
 from engine.builder.plan.sbom_scan import MAIN_SBOM_NAME
-from engine.core.images.push_plan import encode_manifest
+from engine.images.core.push_plan import encode_manifest
 from skep.api.errors import InvalidArgument
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import (

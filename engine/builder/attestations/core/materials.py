@@ -25,7 +25,7 @@ from engine.builder.plan.steps import (
     UseImage,
     list_inputs,
 )
-from engine.core.images.platform import format_platform, normalize_platform, parse_platform
+from engine.images.core.platform import format_platform, normalize_platform, parse_platform
 from skep.api.references import parse_normalized
 from skep.api.url_credentials import redact_credentials
 from skep.registry.core.manifest import OciPlatform

@@ -14,8 +14,8 @@ from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.materials import Materials, collect_materials, to_digest_set
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.plan.steps import BuildTarget
-from engine.core.images.platform import format_platform, normalize_platform
 from engine.core.timestamps import format_utc
+from engine.images.core.platform import format_platform, normalize_platform
 from skep.api.url_credentials import redact_credentials
 from skep.registry.core.manifest import Descriptor
 

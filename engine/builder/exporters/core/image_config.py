@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile
 from engine.core.timestamps import parse_timestamp
+from engine.images.core.image_config import ConfigRootFS, History, ImageConfigFile
 
 
 def finalize_config(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.core.runtime.users import resolve_user
+from engine.runtime.core.users import resolve_user
 from skep.api.errors import InvalidArgument
 
 

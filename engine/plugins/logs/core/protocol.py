@@ -14,8 +14,8 @@ from functools import lru_cache
 
 from msgspec import Struct
 
-from engine.core.logs.line_reader import LogLine, parse_record_time
-from engine.core.logs.log_source import LogSource, line_id
+from engine.logs.core.line_reader import LogLine, parse_record_time
+from engine.logs.core.log_source import LogSource, line_id
 
 _LENGTH_BYTES = 4
 _LENGTH_DELIMITED = 2  # protobuf's wire type

@@ -9,8 +9,8 @@ from typing import Any, Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from engine.core.networks.bindings import PortRequest
-from engine.core.networks.link_names import parse_mac
+from engine.networks.core.bindings import PortRequest
+from engine.networks.core.link_names import parse_mac
 from engine.networks.record import EndpointRecord, JoinRecord, NetworkRecord, PoolRecord
 from skep.api.addresses import get_ip_version, parse_cidr, parse_ip
 from skep.api.errors import InvalidArgument

@@ -12,7 +12,7 @@ from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.files import FileOps
 from engine.builder.plan.steps import CopyFiles, CopyPart, LocalFiles, Source
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from skep.process.linux import mount
 
 PASSWD = "root:x:0:0::/:\nweb:x:33:44::/:\n"

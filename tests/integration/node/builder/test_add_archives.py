@@ -16,7 +16,7 @@ import pytest
 import zstandard
 
 from engine.builder.plan.steps import RemoteFile
-from engine.core.runtime.id_maps import IdMap, IdMaps
+from engine.core.id_maps import IdMap, IdMaps
 from skep.api.errors import InvalidArgument
 from tests.integration.node.builder.fileops_harness import (
     FileOpsHarness,

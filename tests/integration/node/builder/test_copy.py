@@ -14,8 +14,8 @@ import pytest
 
 from engine.builder.dockerfile.errors import NoSuchSource
 from engine.builder.fileops.core.chown import LinkRequiresNumericOwner
-from engine.core.runtime.id_maps import IdMap, IdMaps
-from engine.core.runtime.users import NoSuchUser
+from engine.core.id_maps import IdMap, IdMaps
+from engine.runtime.core.users import NoSuchUser
 from skep.api.errors import InvalidArgument
 from tests.integration.node.builder.fileops_harness import (
     FileOpsHarness,

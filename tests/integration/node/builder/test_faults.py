@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.core.runtime.id_maps import IdMap, IdMaps
+from engine.core.id_maps import IdMap, IdMaps
 from engine.settings import BuilderSettings
 from skep.api.errors import Expired
 from skep.process.tasks import cancel

@@ -14,11 +14,11 @@ from typing import Any
 
 from aiohttp import ClientSession, DummyCookieJar, TCPConnector, web
 
-from engine.adapters.network import netns
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
+from engine.networks.adapters import netns
 from skep.api.types.gateway import HttpRoute, RequestCount, Side
 from skep.process.clock import SystemClock
 from tests.integration.node.network_harness import run

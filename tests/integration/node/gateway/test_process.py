@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientError
 
-from engine.adapters.runtime import pidfd
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.haproxy import process
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
+from engine.runtime.adapters import pidfd
 from skep.api.errors import Internal, Unsupported
 from skep.api.types.gateway import HostRule, Split
 from skep.process.clock import SystemClock

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from agent.data.restic.client import read_version
 from agent.data.restic.core.failures import IncompleteSnapshot
-from engine.core.runtime.id_maps import IdMaps
+from engine.core.id_maps import IdMaps
 from engine.volumes.staging import VolumeMounted
 from skep.api.errors import Internal
 from skep.api.types import volume_steps as steps

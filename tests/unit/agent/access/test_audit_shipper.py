@@ -11,7 +11,7 @@ import pytest
 from msgspec import msgpack
 
 from agent.access.audit import AuditShipper
-from engine.adapters.logs.log_delivery import RemoteLogDelivery
+from engine.logs.adapters.log_delivery import RemoteLogDelivery
 from skep.api.audit.files import SeriesWriter, list_series
 from skep.api.types.containers import LogConfig
 from skep.process.clock import SystemClock

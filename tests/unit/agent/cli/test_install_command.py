@@ -8,7 +8,7 @@ import pytest
 
 from agent.cli.check_command import find_conflicting_distribution
 from agent.startup.core.requirements import PROGRAMS
-from engine.adapters.runtime.container_files import INIT_BINARIES
+from engine.runtime.adapters.container_files import INIT_BINARIES
 from skep.client.main import main
 
 REPOSITORY = Path(__file__).parents[4]

@@ -10,7 +10,7 @@ import pytest
 
 from agent.data.env import StepProgress
 from agent.data.staging import check_install
-from engine.adapters.volume_disk import LocalVolumeDisk
+from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
 from engine.volumes.staging import VolumeMounted, create_staging
 from skep.api.errors import Conflict

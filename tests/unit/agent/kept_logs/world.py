@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from agent.kept_logs.keeper import TaskLogKeeper
 from agent.kept_logs.operations import KeptLogsEnv, read_logs
+from engine.containers.core.container_state import LifecycleState, Status
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import LifecycleState, Status
 from engine.core.timestamps import format_utc
 from engine.settings import KeptLogSettings, LiveSettings, Settings
 from manager.logs.core.lines import MergedLogParser

@@ -6,8 +6,8 @@ import pytest
 
 from agent.host.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
-from engine.core.overlay.addressing import TunnelAddressing
 from engine.networks.record import NetworkRecord, OverlayRecord
+from engine.overlay.core.addressing import TunnelAddressing
 
 
 def overlay(address: str, mtu: int, options: dict[str, str]) -> NetworkRecord:

@@ -9,8 +9,8 @@ import pytest
 
 from agent.host.core.addresses import Interface
 from agent.overlay.mtu import MtuTracker
-from engine.core.overlay.overlay import compute_inner_mtu
 from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.overlay.core.overlay import compute_inner_mtu
 from engine.overlay.networks import put_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from agent.peers.listeners import PeerListeners
-from engine.core.overlay.addressing import TunnelAddressing
+from engine.overlay.core.addressing import TunnelAddressing
 from skep.api.types.wireguard import WireGuardPhase as Phase
 
 INSIDE = "251.0.0.7"

@@ -6,7 +6,7 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
-from engine.core.runtime.mount_points import HiddenFile
+from engine.runtime.core.mount_points import HiddenFile
 from skep.api.types.assignments import Confinement
 from skep.api.types.containers import Mount, Ulimit
 from tests.fakes.node_api import STACK_LABEL, NodeApi

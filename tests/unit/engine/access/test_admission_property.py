@@ -16,8 +16,8 @@ from engine.access import admission, entitlements, references
 from engine.access.core import fields
 from engine.containers import confinement
 from engine.containers.create import create
-from engine.core.runtime import capabilities
-from engine.core.runtime.mount_points import HiddenFile
+from engine.runtime.core import capabilities
+from engine.runtime.core.mount_points import HiddenFile
 from skep.api.access.fields import mounts, networks
 from skep.api.access.fields.rules import HARMLESS
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from engine.containers.attach import AttachQuery, attach
+from engine.containers.core.container_state import Status
 from engine.containers.wait import wait
-from engine.core.containers.container_state import Status
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.containers import ContainerConfig
 from tests.fakes.client import FakeClient

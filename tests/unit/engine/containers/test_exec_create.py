@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from engine.containers.core.container_state import NotRunning, Status
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
-from engine.core.containers.container_state import NotRunning, Status
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.exec import ExecCreateRequest
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness

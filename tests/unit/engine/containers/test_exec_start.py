@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
+from engine.containers.core.container_state import Status
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
-from engine.core.containers.container_state import Status
-from engine.core.runtime.runtime_errors import RuntimeFailed
+from engine.runtime.core.runtime_errors import RuntimeFailed
 from skep.api.errors import Conflict, NoSuchExec
 from skep.api.frames import Stream
 from skep.api.types.exec import ExecCreateRequest, ExecStartRequest

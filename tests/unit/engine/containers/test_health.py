@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import Status
+from engine.containers.core.health import HealthState, HealthStatus
 from engine.containers.health import watch_health
-from engine.core.containers.container_state import Status
-from engine.core.containers.health import HealthState, HealthStatus
-from engine.core.runtime.mount_record import MountRecord
-from engine.core.runtime.runtime_errors import RuntimeFailed
+from engine.runtime.core.mount_record import MountRecord
+from engine.runtime.core.runtime_errors import RuntimeFailed
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import ContainerConfig, HealthConfig
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from engine.containers.core.container_state import LifecycleState
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
-from engine.core.containers.container_state import LifecycleState
 from engine.images.env import ContainerImageRef
 from skep.api.types.containers import ContainerConfig, HostConfig
 from tests.fakes.records import FakeRecords

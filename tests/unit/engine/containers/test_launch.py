@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
+from engine.containers.core.container_state import Status
 from engine.containers.start import start
 from engine.containers.wait import wait
-from engine.core.containers.container_state import Status
-from engine.core.runtime.runtime_errors import RuntimeFailed
+from engine.runtime.core.runtime_errors import RuntimeFailed
 from engine.settings import Settings
 from skep.api.errors import Internal
 from skep.api.types.containers import HostConfig

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.logs.log_files import DiskLogFiles
+from engine.containers.core.container_state import Status
 from engine.containers.logs import LogsUnreadable, logs
-from engine.core.containers.container_state import Status
-from engine.core.logs.log_renderer import LogQuery
+from engine.logs.adapters.log_files import DiskLogFiles
+from engine.logs.core.log_renderer import LogQuery
 from skep.api.errors import InvalidArgument, NoSuchContainer
 from skep.api.types.containers import ContainerConfig, HostConfig, LogConfig
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from engine.containers.core.container_state import Status
 from engine.containers.pause import pause, unpause
 from engine.containers.remove import CannotRemove, remove
-from engine.core.containers.container_state import Status
 from skep.api.errors import Conflict
 from tests.fakes.node import Daemon
 from tests.unit.engine.containers.lifecycle import run_container

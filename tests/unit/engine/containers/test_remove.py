@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
+from engine.containers.core.container_state import Status
 from engine.containers.remove import CannotRemove, remove
 from engine.containers.start import start
-from engine.core.containers.container_state import Status
 from skep.api.errors import Internal, NoSuchContainer
 from tests.fakes.node import Daemon
 from tests.support.waiting import run_ready_tasks

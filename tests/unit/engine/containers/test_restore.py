@@ -6,10 +6,10 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from engine.containers.core.container_state import LifecycleState, Status
 from engine.containers.record import ContainerRecord
 from engine.containers.restore import shutdown
 from engine.containers.stop import stop
-from engine.core.containers.container_state import LifecycleState, Status
 from engine.overlay.networks import put_overlay
 from engine.settings import Settings
 from skep.api.types.containers import HostConfig, RestartPolicy

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from engine.containers.core.container_state import Status
 from engine.containers.start import restart
-from engine.core.containers.container_state import Status
 from skep.api.types.containers import HostConfig
 from tests.fakes.node import Daemon
 from tests.support.waiting import run_ready_tasks

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from engine.containers.core.container_state import Status
 from engine.containers.stop import stop
-from engine.core.containers.container_state import Status
 from skep.api.errors import NotModified
 from skep.api.types.containers import HostConfig, RestartPolicy
 from tests.fakes.node import Daemon

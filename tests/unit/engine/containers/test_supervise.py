@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+from engine.containers.core.container_state import Status
 from engine.containers.remove import remove
 from engine.containers.wait import wait
-from engine.core.containers.container_state import Status
 from skep.api.types.containers import HostConfig, RestartPolicy
 from tests.fakes.node import Daemon
 from tests.support.waiting import run_ready_tasks

@@ -2,11 +2,11 @@
 
 import pytest
 
-from engine.core.logs.log_options import Rotation
 from engine.docker_files import journal
 from engine.docker_files.journal import JournalEntry
 from engine.docker_files.json_file import JsonLogFile
-from engine.ports.logs import FilePosition
+from engine.logs.core.log_options import Rotation
+from engine.logs.ports import FilePosition
 
 FIRST = JournalEntry(FilePosition(1, 10), output=b"one\n")
 SECOND = JournalEntry(FilePosition(1, 20), output=b"two\n", offset=4)

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from agent.overlay.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
-from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway
 from engine.gateway.sandbox import get_gwbridge_addresses, get_overlay_endpoints, has_sandbox
+from engine.networks.core.bindings import PortInUse
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.restore import shut_down
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest

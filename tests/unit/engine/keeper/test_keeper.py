@@ -9,7 +9,7 @@ import pytest
 
 from engine.keeper.host_watch import HostWatch
 from engine.keeper.keeper import Keeper, StateKind
-from engine.ports.network import RepairResult
+from engine.networks.ports.network import RepairResult
 from skep.api.errors import Internal
 from tests.fakes.clock import FakeClock
 

@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator, Sequence
 
 import pytest
 
-from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect, disconnect
+from engine.networks.core.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.create import create
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import NetworkDriver
@@ -17,10 +17,10 @@ from engine.networks.env import NetworksEnv
 from engine.networks.host_and_none import HostNetworkChangeRefused, NoneNetworkConflict
 from engine.networks.link import build_link_spec
 from engine.networks.open_sandbox import open_sandbox
+from engine.networks.ports.network import LinkSpec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.remove import remove
 from engine.networks.sandbox import SandboxRequest
-from engine.ports.network import LinkSpec
 from skep.api.errors import Internal
 from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 from tests.fakes.node import Daemon, Machine

@@ -8,13 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from engine.core.networks.bindings import PortInUse
 from engine.networks.close_sandbox import close_sandbox
+from engine.networks.core.bindings import PortInUse
 from engine.networks.env import NetworksEnv
 from engine.networks.open_sandbox import open_sandbox
+from engine.networks.ports.network import RepairResult
 from engine.networks.restore import restore
 from engine.networks.sandbox import SandboxRequest
-from engine.ports.network import RepairResult
 from skep.api.types.networks import EndpointSettings, PortBinding
 from tests.fakes.node import Daemon, Machine
 

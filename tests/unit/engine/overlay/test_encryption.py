@@ -9,10 +9,10 @@ from typing import cast
 import pytest
 from msgspec.structs import replace
 
-from engine.core.overlay.overlay import EncryptionUnavailable
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
+from engine.overlay.core.overlay import EncryptionUnavailable
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
 from engine.overlay.networks import put_overlay, set_members

@@ -8,11 +8,11 @@ from typing import cast
 import pytest
 
 from engine.networks.open_sandbox import open_sandbox
+from engine.networks.ports.flows import FlowKind
 from engine.networks.sandbox import SandboxRequest
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows, retire_published_targets
 from engine.overlay.networks import put_overlay, set_members, set_services
-from engine.ports.flows import FlowKind
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 from skep.api.types.overlay import Member, OverlayService
 from tests.fakes.cluster import SHOP

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from engine.networks.ports.flows import FlowKind
 from engine.overlay.flows import (
     GRACE_PERIOD_TICKS,
     age_flows,
@@ -13,7 +14,6 @@ from engine.overlay.flows import (
 )
 from engine.paths.core.routes import PathKey
 from engine.paths.withdraw import TargetWithdrawal
-from engine.ports.flows import FlowKind
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import NetworkUpdate, OverlayService, TargetsChange, canary_side_id
 from tests.fakes.gateway import FakeTables

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import pytest
 
 from engine.adapters.worker_launcher import find_package_path, worker_command
-from engine.core.networks.dns import DnsEntry, DnsView
+from engine.networks.core.dns import DnsEntry, DnsView
 from engine.standby import holder, link, messages
 from engine.standby.snapshot import ResolverSnapshot, StandbySnapshot, write_snapshot
 from tests.integration.node.dns_client import build_query

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from engine.adapters.volume_disk import LocalVolumeDisk
+from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
 from engine.volumes.recovery import adopt_directories
 from engine.volumes.remove import prune

@@ -58,39 +58,39 @@ _TRIED_TYPES = (
 # Each line: a type, its fields, and after the colon the module that reads them.
 READERS = """
 containers.ContainerCreateRequest HostConfig NetworkingConfig: engine/containers/new_record
-containers.ContainerConfig Healthcheck Shell: engine/core/containers/health
+containers.ContainerConfig Healthcheck Shell: engine/containers/core/health
 containers.ContainerConfig StopSignal StopTimeout: engine/containers/stop
 containers.ContainerConfig StdinOnce: engine/containers/launch
 containers.ContainerConfig ExposedPorts: engine/containers/sandbox
 containers.ContainerConfig Labels: engine/containers/list
 containers.HostConfig RestartPolicy AutoRemove: engine/containers/supervise
 containers.HostConfig UsernsMode: engine/containers/user_namespace
-containers.HealthConfig Test Interval Timeout StartPeriod: engine/core/containers/health
-containers.HealthConfig StartInterval Retries: engine/core/containers/health
-containers.RestartPolicy Name MaximumRetryCount: engine/core/containers/restart
-containers.LogConfig Type Config: engine/core/logs/log_options
-containers.WeightDevice Path Weight: engine/core/runtime/oci_limits
-containers.ThrottleDevice Path Rate: engine/core/runtime/oci_limits
-containers.DeviceMapping PathOnHost PathInContainer: engine/core/runtime/oci_devices
-containers.DeviceMapping CgroupPermissions: engine/core/runtime/oci_devices
-containers.DeviceRequest Driver Count DeviceIDs Capabilities: engine/core/runtime/cdi
-containers.DeviceRequest Options: engine/core/containers/ignored_options
-containers.Ulimit Name Hard Soft: engine/core/runtime/oci_spec
-containers.Mount Type Source Target ReadOnly BindOptions: engine/core/runtime/mount_parser
-containers.Mount VolumeOptions TmpfsOptions ImageOptions: engine/core/runtime/mount_parser
-containers.BindOptions Propagation NonRecursive CreateMountpoint: engine/core/runtime/mount_parser
-containers.BindOptions ReadOnlyNonRecursive ReadOnlyForceRecursive: engine/core/runtime/mount_parser
-containers.VolumeOptions NoCopy Labels Subpath DriverConfig: engine/core/runtime/mount_parser
-containers.VolumeDriverConfig Name Options: engine/core/runtime/mount_parser
-containers.TmpfsOptions SizeBytes Mode Options: engine/core/runtime/mount_parser
-containers.ImageOptions Subpath: engine/core/runtime/mount_parser
-containers.ContainerUpdateRequest RestartPolicy: engine/core/containers/update
+containers.HealthConfig Test Interval Timeout StartPeriod: engine/containers/core/health
+containers.HealthConfig StartInterval Retries: engine/containers/core/health
+containers.RestartPolicy Name MaximumRetryCount: engine/containers/core/restart
+containers.LogConfig Type Config: engine/logs/core/log_options
+containers.WeightDevice Path Weight: engine/runtime/core/oci_limits
+containers.ThrottleDevice Path Rate: engine/runtime/core/oci_limits
+containers.DeviceMapping PathOnHost PathInContainer: engine/runtime/core/oci_devices
+containers.DeviceMapping CgroupPermissions: engine/runtime/core/oci_devices
+containers.DeviceRequest Driver Count DeviceIDs Capabilities: engine/runtime/core/cdi
+containers.DeviceRequest Options: engine/containers/core/ignored_options
+containers.Ulimit Name Hard Soft: engine/runtime/core/oci_spec
+containers.Mount Type Source Target ReadOnly BindOptions: engine/runtime/core/mount_parser
+containers.Mount VolumeOptions TmpfsOptions ImageOptions: engine/runtime/core/mount_parser
+containers.BindOptions Propagation NonRecursive CreateMountpoint: engine/runtime/core/mount_parser
+containers.BindOptions ReadOnlyNonRecursive ReadOnlyForceRecursive: engine/runtime/core/mount_parser
+containers.VolumeOptions NoCopy Labels Subpath DriverConfig: engine/runtime/core/mount_parser
+containers.VolumeDriverConfig Name Options: engine/runtime/core/mount_parser
+containers.TmpfsOptions SizeBytes Mode Options: engine/runtime/core/mount_parser
+containers.ImageOptions Subpath: engine/runtime/core/mount_parser
+containers.ContainerUpdateRequest RestartPolicy: engine/containers/core/update
 exec.ExecCreateRequest User Privileged Tty Env WorkingDir: engine/containers/exec_create
 exec.ExecCreateRequest ConsoleSize AttachStdin AttachStdout: engine/containers/exec_start
 exec.ExecCreateRequest AttachStderr DetachKeys: engine/containers/exec_start
 exec.ExecCreateRequest Cmd: engine/containers/exec_instance
 exec.ExecStartRequest Detach Tty ConsoleSize: engine/containers/exec_start
-networks.PortBinding HostIp HostPort: engine/core/networks/bindings
+networks.PortBinding HostIp HostPort: engine/networks/core/bindings
 networks.NetworkingConfig EndpointsConfig: engine/containers/endpoints
 networks.EndpointSettings IPAMConfig: engine/networks/addresses
 networks.NetworkConnectRequest Container EndpointConfig: engine/containers/connect
@@ -117,13 +117,13 @@ nodes.Platform Architecture OS: manager/scheduler/core/filters
 nodes.NodeSpec Role Availability Labels: manager/nodes/operations
 nodes.NodeSpec Name: manager/state/core/tables
 objects.Annotations Name Labels: manager/services/core/services
-objects.Driver Name Options: agent/core/task_to_container
+objects.Driver Name Options: agent/executor/core/task_to_container
 secrets.SecretSpec Data Templating: manager/secrets/core/validate
 secrets.SecretSpec Driver: manager/secrets/drivers/
 configs.ConfigSpec Data Templating: manager/secrets/core/validate
-secrets.SecretReference File SecretID SecretName: agent/core/task_files
-configs.ConfigReference File ConfigID ConfigName: agent/core/task_files
-secrets.FileTarget Name UID GID Mode: agent/core/task_files
+secrets.SecretReference File SecretID SecretName: agent/executor/core/task_files
+configs.ConfigReference File ConfigID ConfigName: agent/executor/core/task_files
+secrets.FileTarget Name UID GID Mode: agent/executor/core/task_files
 services.ServiceSpec TaskTemplate Mode: manager/orchestrator/core/
 services.ServiceSpec Networks EndpointSpec: manager/allocator/core/
 services.ServiceSpec UpdateConfig RollbackConfig: manager/orchestrator/core/defaults
@@ -135,7 +135,7 @@ services.UpdateConfig MaxFailureRatio Order: manager/orchestrator/core/defaults
 cluster_networks.NetworkAttachmentConfig Target Aliases DriverOpts: manager/allocator/core/
 cluster_networks.EndpointSpec Mode Ports: manager/allocator/core/
 cluster_networks.PortConfig Protocol TargetPort PublishedPort PublishMode: manager/allocator/core/
-tasks.TaskSpec ContainerSpec Resources Runtime: agent/core/task_to_container
+tasks.TaskSpec ContainerSpec Resources Runtime: agent/executor/core/task_to_container
 tasks.TaskSpec PluginSpec NetworkAttachmentSpec: manager/services/core/tasks
 tasks.TaskSpec RestartPolicy LogDriver: manager/orchestrator/core/
 tasks.TaskSpec Placement: manager/scheduler/core/requirements
@@ -144,29 +144,37 @@ tasks.RestartPolicy Condition Delay MaxAttempts Window: manager/orchestrator/cor
 tasks.Placement Constraints Preferences MaxReplicas Platforms: manager/scheduler/core/requirements
 tasks.PlacementPreference Spread: manager/scheduler/core/requirements
 tasks.SpreadOver SpreadDescriptor: manager/scheduler/core/requirements
-tasks.PluginSpec name remote privileges disabled env: agent/plugins/
-tasks.PluginPrivilegeSpec name value: agent/plugins/
+tasks.PluginSpec name remote privileges disabled env: agent/tasks/plugin_controller
+tasks.PluginPrivilegeSpec name value: agent/tasks/plugin_controller
 tasks.NetworkAttachmentSpec ContainerID Addresses: manager/dispatcher/attachments
-resources.ResourceRequirements Limits SwapBytes MemorySwappiness: agent/core/task_to_container
+resources.ResourceRequirements Limits: agent/executor/core/task_to_container
+resources.ResourceRequirements SwapBytes MemorySwappiness: agent/executor/core/task_to_container
 resources.ResourceRequirements Reservations: manager/scheduler/core/resources
-resources.Limit NanoCPUs MemoryBytes Pids: agent/core/task_to_container
+resources.Limit NanoCPUs MemoryBytes Pids: agent/executor/core/task_to_container
 resources.ResourceObject NanoCPUs MemoryBytes GenericResources: manager/scheduler/core/resources
 resources.GenericResource NamedResourceSpec DiscreteResourceSpec: manager/scheduler/core/resources
 resources.NamedGenericResource Kind Value: manager/scheduler/core/resources
 resources.DiscreteGenericResource Kind Value: manager/scheduler/core/resources
-container_spec.ContainerSpec Image Labels Command Args Hostname Env: agent/core/task_to_container
-container_spec.ContainerSpec Dir User Groups Privileges Init TTY: agent/core/task_to_container
-container_spec.ContainerSpec StopSignal StopGracePeriod OpenStdin: agent/core/task_to_container
-container_spec.ContainerSpec ReadOnly Mounts Healthcheck Hosts: agent/core/task_to_container
-container_spec.ContainerSpec DNSConfig Isolation Sysctls Ulimits: agent/core/task_to_container
-container_spec.ContainerSpec CapabilityAdd CapabilityDrop OomScoreAdj: agent/core/task_to_container
-container_spec.ContainerSpec Secrets Configs: agent/core/task_files
-container_spec.DNSConfig Nameservers Search Options: agent/core/task_to_container
-container_spec.Privileges SELinuxContext Seccomp AppArmor NoNewPrivileges: agent/core/privileges
+container_spec.ContainerSpec Image Labels Command: agent/executor/core/task_to_container
+container_spec.ContainerSpec Args Hostname Env: agent/executor/core/task_to_container
+container_spec.ContainerSpec Dir User Groups: agent/executor/core/task_to_container
+container_spec.ContainerSpec Privileges Init TTY: agent/executor/core/task_to_container
+container_spec.ContainerSpec StopSignal: agent/executor/core/task_to_container
+container_spec.ContainerSpec StopGracePeriod OpenStdin: agent/executor/core/task_to_container
+container_spec.ContainerSpec ReadOnly Mounts: agent/executor/core/task_to_container
+container_spec.ContainerSpec Healthcheck Hosts: agent/executor/core/task_to_container
+container_spec.ContainerSpec DNSConfig Isolation: agent/executor/core/task_to_container
+container_spec.ContainerSpec Sysctls Ulimits: agent/executor/core/task_to_container
+container_spec.ContainerSpec CapabilityAdd: agent/executor/core/task_to_container
+container_spec.ContainerSpec CapabilityDrop OomScoreAdj: agent/executor/core/task_to_container
+container_spec.ContainerSpec Secrets Configs: agent/executor/core/task_files
+container_spec.DNSConfig Nameservers Search Options: agent/executor/core/task_to_container
+container_spec.Privileges SELinuxContext Seccomp: agent/executor/core/privileges
+container_spec.Privileges AppArmor NoNewPrivileges: agent/executor/core/privileges
 container_spec.Privileges CredentialSpec: manager/services/core/containers
-container_spec.SELinuxContext Disable User Role Type Level: agent/core/privileges
-container_spec.SeccompOptions Mode Profile: agent/core/privileges
-container_spec.AppArmorOptions Mode: agent/core/privileges
+container_spec.SELinuxContext Disable User Role Type Level: agent/executor/core/privileges
+container_spec.SeccompOptions Mode Profile: agent/executor/core/privileges
+container_spec.AppArmorOptions Mode: agent/executor/core/privileges
 swarm.SwarmInitRequest ListenAddr AdvertiseAddr DataPathAddr ForceNewCluster: agent/swarm/
 swarm.SwarmInitRequest DataPathPort Spec AutoLockManagers: manager/swarm/init
 swarm.SwarmInitRequest Availability: manager/startup/bootstrap

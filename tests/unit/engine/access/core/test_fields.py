@@ -4,7 +4,7 @@ import pytest
 from msgspec import Struct
 
 from engine.access.core import fields
-from engine.core.runtime import capabilities
+from engine.runtime.core import capabilities
 from skep.api.access.fields.networks import NETWORK_RULES
 from skep.api.access.fields.process import list_capability_requirements
 from skep.api.access.fields.rules import apply_rules

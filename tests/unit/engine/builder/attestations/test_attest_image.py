@@ -14,7 +14,7 @@ from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.options import AttestationOptions, ProvenanceOptions
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.requests import BuildResult, BuiltImage
-from engine.core.images.push_plan import build_manifest, encode_manifest
+from engine.images.core.push_plan import build_manifest, encode_manifest
 from engine.images.upload import PushTarget
 from skep.api.errors import Internal
 from skep.api.references import Reference, parse_normalized

@@ -9,7 +9,7 @@ from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, BuildPlan, BuildTarget, ImageRequest, MissingImages
-from engine.core.images.image_config import History, ImageConfigFile
+from engine.images.core.image_config import History, ImageConfigFile
 from skep.api.types.containers import ContainerConfig
 from skep.registry.core.manifest import OciPlatform
 

@@ -5,8 +5,8 @@ import json
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.core.logs.line_reader import BufferedOutput, LineReader
 from engine.docker_files.core.formats import JsonLineEncoder
+from engine.logs.core.line_reader import BufferedOutput, LineReader
 
 TIME = b"2026-01-02T15:04:05.123456789+00:00"
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from engine.core.runtime.kernel_features import KernelFeatures
 from engine.rootless.core.limits import check_delegated
+from engine.runtime.core.kernel_features import KernelFeatures
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import DeviceMapping, HostConfig
 

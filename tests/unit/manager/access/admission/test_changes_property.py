@@ -21,11 +21,11 @@ from agent.executor.core.task_to_container import (
     TemplateNodeInfo,
     build_task_container,
 )
-from engine.core.runtime.mount_points import plan_mounts
-from engine.core.runtime.mount_record import MountRecord
-from engine.core.runtime.oci_mounts import SpecMount
-from engine.core.runtime.oci_spec import HOST, Namespaces, build_spec
 from engine.core.volume import plan_mount
+from engine.runtime.core.mount_points import plan_mounts
+from engine.runtime.core.mount_record import MountRecord
+from engine.runtime.core.oci_mounts import SpecMount
+from engine.runtime.core.oci_spec import HOST, Namespaces, build_spec
 from manager.dispatcher.core.assign import _to_assigned_task
 from manager.dispatcher.core.network_members import build_network_member, build_overlay_service
 from manager.rollouts.core.machine import RolloutCommand
@@ -42,7 +42,7 @@ from skep.api.types.containers import HostConfig
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from skep.api.types.tasks import TaskSpec
-from tests.unit.engine.core.runtime.test_oci_spec import spec_input
+from tests.unit.engine.runtime.core.test_oci_spec import spec_input
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,

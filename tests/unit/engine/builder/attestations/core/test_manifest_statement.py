@@ -15,7 +15,7 @@ from engine.builder.attestations.core.manifest import (
     to_oci_manifest,
     to_subject,
 )
-from engine.core.images.push_plan import build_manifest
+from engine.images.core.push_plan import build_manifest
 from skep.api.errors import InvalidArgument
 from skep.registry.core.digest import digest_of
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.builder.exporters.core.image_config import finalize_config
-from engine.core.images.image_config import History, ImageConfigFile
+from engine.images.core.image_config import History, ImageConfigFile
 
 BASE, ONE, TWO = "2026-01-01T00:00:00Z", "2026-02-01T00:00:00.5Z", "2026-03-01T00:00:00Z"
 

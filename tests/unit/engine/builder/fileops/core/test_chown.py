@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.builder.fileops.core.chown import resolve_owner
-from engine.core.runtime.users import NoSuchGroup, NoSuchUser
+from engine.runtime.core.users import NoSuchGroup, NoSuchUser
 
 PASSWD = b"root:x:0:0::/root:/bin/sh\nweb:x:33:44::/:/bin/false\n"
 GROUP = b"root:x:0:\nstaff:x:50:web\n"

@@ -1,0 +1,48 @@
+"""Keep secret environment variables out of health check results and `docker top`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from engine.core.process_table import ProcessTable
+from skep.api.errors import Forbidden
+
+_MASK = b"[secret]"
+
+
+def mask_values(output: bytes, variables: Iterable[str], *, is_truncated: bool) -> bytes:
+    """Replace the values of variables (`NAME=VALUE`) in a command's output.
+
+    is_truncated: the output was truncated, possibly in the middle of a value.
+    """
+    values = {variable.partition("=")[2].strip().encode() for variable in variables} - {b""}
+    hidden = bytearray(len(output))
+    for value in values:
+        start = output.find(value)
+        while start >= 0:
+            hidden[start : start + len(value)] = b"\1" * len(value)
+            start = output.find(value, start + len(value))
+        if is_truncated and (length := _partial_match_length(output, value)):
+            hidden[-length:] = b"\1" * length
+    parts, position = [], 0
+    while (start := hidden.find(1, position)) >= 0:
+        parts += [output[position:start], _MASK]
+        end = hidden.find(0, start)
+        position = end if end >= 0 else len(output)
+    return b"".join([*parts, output[position:]])
+
+
+def check_process_table(table: ProcessTable, names: Collection[str]) -> None:
+    """Reject `ps` output that exposes a secret variable, as `ps e` does. Errors: Forbidden."""
+    for name in names:
+        if any(f"{name}=" in cell for row in table.rows for cell in row):
+            raise Forbidden(
+                f"these options of ps would show the secret variable {name}: choose other options"
+            )
+
+
+def _partial_match_length(output: bytes, value: bytes) -> int:
+    """Return the length of the longest suffix of `output` that is a prefix of `value`."""
+    view = memoryview(output)
+    lengths = range(min(len(output), len(value)), 0, -1)
+    return next((length for length in lengths if value.startswith(view[-length:])), 0)

@@ -1,0 +1,1 @@
+"""Containers' logs: their formats, their files, and their delivery by log drivers."""

@@ -1,0 +1,1 @@
+"""Interfaces of the kernel's links, firewall and tracked flows."""

@@ -1,0 +1,1 @@
+"""Interfaces of the kernel's tunnels, and of the HTTP gateway."""

@@ -1,0 +1,1 @@
+"""Interfaces of the OCI runtime, the host, and the files inside a container."""

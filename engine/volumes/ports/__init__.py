@@ -1,0 +1,1 @@
+"""Interfaces of the volumes' disk, and of the files that containers mount."""
