@@ -159,85 +159,85 @@ bench-swarm: environment ## measure services beside others, and the managers alo
 	@packaging/system_packages.sh test
 	@packaging/other_builders.sh docker-newest
 	@missed=0; \
-	$(BIN)/python -m bench.swarm_services $(ARGS) || missed=$$?; \
+	$(BIN)/python -m bench.swarm.services $(ARGS) || missed=$$?; \
 	if [ -z "$(ARGS)" ] && [ $$missed -le 1 ]; then \
-		$(BIN)/python -m bench.swarm_control || missed=1; \
+		$(BIN)/python -m bench.swarm.control || missed=1; \
 	fi; exit $$missed
 
 bench-footprint: test-environment ## measure the memory and start times of a node; ARGS=--help
 	@packaging/other_builders.sh docker-newest
-	$(BIN)/python -m bench.footprint $(ARGS)
+	$(BIN)/python -m bench.node.footprint $(ARGS)
 
 bench-overhead: test-environment ## compare memory, start time and `docker run` with an earlier commit; BASE=COMMIT
-	$(BIN)/python -m bench.overhead $(or $(BASE),HEAD~) $(ARGS)
+	$(BIN)/python -m bench.node.overhead $(or $(BASE),HEAD~) $(ARGS)
 
 bench-logs: environment ## measure JSON log files beside dockerd's
 	@packaging/system_packages.sh bench
 	@packaging/other_builders.sh docker-newest
-	$(BIN)/python -m bench.json_logs $(ARGS)
+	$(BIN)/python -m bench.containers.json_logs $(ARGS)
 
 bench-scale: environment ## measure the managers with up to 10,000 simulated agents; ARGS=--help
 	$(BIN)/python -m bench.scale $(ARGS)
 
 bench-networks: environment ## measure overlay networks, on hosts in namespaces; ARGS=--help
 	@packaging/system_packages.sh bench
-	$(BIN)/python -m bench.swarm_networks $(ARGS)
+	$(BIN)/python -m bench.networks.overlays $(ARGS)
 
 bench-paths: environment ## measure the probes between nodes: a lost node, and their CPU time; ARGS=--help
 	@packaging/system_packages.sh bench
-	$(BIN)/python -m bench.paths $(ARGS)
+	$(BIN)/python -m bench.networks.paths $(ARGS)
 
 bench-wireguard: environment ## measure throughput through Skep's WireGuard beside plain WireGuard; ARGS=--help
 	@packaging/system_packages.sh bench
-	@$(WITH_DOCKER) $(BIN)/python -m bench.wireguard $(ARGS)
+	@$(WITH_DOCKER) $(BIN)/python -m bench.networks.wireguard $(ARGS)
 
 bench-upgrade: environment ## upgrade a cluster of the first release under load, and measure it
 	@packaging/system_packages.sh bench
-	$(BIN)/python -m bench.upgrades
+	$(BIN)/python -m bench.node.upgrades
 
 bench-durability: environment ## measure what syncing to disk costs, beside a release without it
 	@packaging/system_packages.sh bench
-	$(BIN)/python -m bench.durability
+	$(BIN)/python -m bench.node.durability
 
 bench-rollouts: environment ## measure canaries and blue-green switches; ARGS=--help
 	@packaging/system_packages.sh bench
-	$(BIN)/python -m bench.rollouts $(ARGS)
+	$(BIN)/python -m bench.deploys.rollouts $(ARGS)
 
 bench-deploy: test-environment ## measure a deploy from source beside Docker's, and a large image's way to ten nodes
 	@packaging/system_packages.sh bench
 	@packaging/docker_plugins.sh >/dev/null
 	@packaging/other_builders.sh docker-newest
-	@$(WITH_DOCKER) missed=0; for name in source_deploy image_distribution; do \
+	@$(WITH_DOCKER) missed=0; for name in deploys.source_deploy deploys.image_distribution; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
 bench-gateway: test-environment ## measure the HTTP gateway: rollouts on three nodes, then speed beside HAProxy and Traefik
 	@packaging/system_packages.sh bench
-	$(BIN)/python -m bench.gateway
-	$(BIN)/python -m bench.gateway_proxy
+	$(BIN)/python -m bench.gateway.rollouts
+	$(BIN)/python -m bench.gateway.proxy
 
 bench-operations: test-environment ## measure the client, remote tasks, stack plans, statistics, drains and autoscaling
-	@$(WITH_DOCKER) missed=0; for name in client tunnel compose stacks stalls stats leader_traffic drain autoscaling; do \
+	@$(WITH_DOCKER) missed=0; for name in clients.commands clients.tunnel deploys.compose deploys.stacks managers.stalls managers.stats managers.leader_traffic deploys.drain deploys.autoscaling; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
 bench-data: test-environment ## measure a move of PostgreSQL beside plain rsync, and a backup beside plain restic
-	@$(WITH_DOCKER) missed=0; for name in volume_move volume_backup; do \
+	@$(WITH_DOCKER) missed=0; for name in volumes.move volumes.backup; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
 bench-secrets: test-environment ## measure reloads, synced and leased secrets, and the verification of signatures
-	@$(WITH_DOCKER) missed=0; for name in secret_reload vault_sync vault_leases signed_images; do \
+	@$(WITH_DOCKER) missed=0; for name in secrets.reload secrets.vault_sync secrets.vault_leases deploys.signed_images; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
 bench-access: test-environment ## measure authorization, lists that are filtered by scope, and revocation
-	@missed=0; for name in authorization access_lists revocation; do \
+	@missed=0; for name in access.authorization access.lists access.revocation; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
 bench-dashboard: test-environment ## measure the dashboard in Chromium, with up to 1,000 simulated agents; ARGS=--help
-	$(BIN)/python -m bench.dashboard $(ARGS)
+	$(BIN)/python -m bench.dashboard.pages $(ARGS)
 
 bench-builds: environment ## compare built images with BuildKit's, file by file; ARGS=--help
 	@packaging/system_packages.sh bench
@@ -264,7 +264,7 @@ helm-test: environment ## install, upgrade and break the chart on a real Kuberne
 bench-install: environment ## measure the package, the daemon's start, a migration, the chart; ARGS=--help
 	@packaging/system_packages.sh bench
 	@packaging/other_builders.sh docker-newest
-	$(BIN)/python -m bench.installation $(ARGS)
+	$(BIN)/python -m bench.node.installation $(ARGS)
 
 clean: ## remove the files of builds and tests
 	rm -rf build dist .venv *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis \

@@ -8,16 +8,23 @@ import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from bench.api import Connection
-from bench.build_cases import BuildCases
-from bench.cases import MEMORY_CASES, READ_CASES, RESTART_CASES, RUN_CASES, SLEEP, STREAM_CASES
-from bench.file_cases import FileCases
-from bench.image_cases import LoadCases
-from bench.listing_cases import ListingCases
-from bench.measure import Case, Result, measure, render
-from bench.network_cases import NetworkCases
-from bench.registry_cases import RegistryCases
-from bench.servers import Reference, Server, Skep, add_runtime_option
+from bench.containers.build_cases import BuildCases
+from bench.containers.cases import (
+    MEMORY_CASES,
+    READ_CASES,
+    RESTART_CASES,
+    RUN_CASES,
+    SLEEP,
+    STREAM_CASES,
+)
+from bench.containers.file_cases import FileCases
+from bench.containers.image_cases import LoadCases
+from bench.containers.listing_cases import ListingCases
+from bench.containers.network_cases import NetworkCases
+from bench.containers.registry_cases import RegistryCases
+from bench.harness.api import Connection
+from bench.harness.measure import Case, Result, measure, render
+from bench.harness.servers import Reference, Server, Skep, add_runtime_option
 from tests.integration.node.images import busybox_archive
 
 

@@ -12,8 +12,8 @@ import msgspec
 from agent.own_program import build_command
 from skep.api.errors import InvalidArgument
 from skep.client.command import Command
-from skep.client.commands.backup_key import add_key_file_flag, read_or_prompt_key
-from skep.client.commands.cluster_repository import add_repository_flags, has_repository_file
+from skep.client.commands.cluster.backup_key import add_key_file_flag, read_or_prompt_key
+from skep.client.commands.cluster.repository import add_repository_flags, has_repository_file
 from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_lines
 

@@ -20,7 +20,7 @@ from bench.builds.builders import BUILDERS
 from bench.builds.comparison import Project, is_same
 from bench.builds.context import make_context
 from bench.builds.originals.projects import original_projects
-from bench.servers import Reference, Server, Skep
+from bench.harness.servers import Reference, Server, Skep
 from tests.support.docker_plugins import CONFIGS
 
 _PROJECTS = Path(__file__).parent / "projects"

@@ -17,7 +17,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from bench.servers import Reference, Server, Skep
+from bench.harness.servers import Reference, Server, Skep
 from tests.integration.node.images import busybox_archive
 from tests.support.docker_plugins import CONFIGS
 

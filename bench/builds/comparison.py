@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bench.builds.differences import differences
 from bench.builds.saved_image import SavedImage, read_image
-from bench.servers import Server
+from bench.harness.servers import Server
 from tests.support.docker_plugins import CONFIGS
 
 _MAX_LINES = 20  # of differences, for each image

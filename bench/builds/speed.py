@@ -19,7 +19,7 @@ from pathlib import Path
 
 from bench.builds.builders import Builder, children_cpu_s, open_builders
 from bench.builds.steps import twelve_steps
-from bench.disk import copy_s
+from bench.harness.disk import copy_s
 
 _FILES_PER_DIRECTORY = 25
 

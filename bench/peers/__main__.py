@@ -13,13 +13,13 @@ import sys
 import time
 from functools import partial
 
+from bench.harness.servers import Reference
+from bench.harness.swarms import exit_on_signals
 from bench.peers.cases import CASES
 from bench.peers.nomad import NOMAD, create_nomad
 from bench.peers.orchestrator import Product
 from bench.peers.swarm import create_swarm
-from bench.servers import Reference
-from bench.swarm_measure import Result, measure
-from bench.swarms import exit_on_signals
+from bench.swarm.measure import Result, measure
 from tests.integration.cluster.docker_host import DockerHost
 from tests.integration.cluster.host import Host
 

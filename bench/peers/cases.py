@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from http.client import HTTPException
 
-from bench.cases import seconds
-from bench.memory import read_memory_mb
+from bench.containers.cases import seconds
+from bench.harness.memory import read_memory_mb
+from bench.harness.swarm_service import LIMIT_S
+from bench.harness.swarms import load_busybox
 from bench.peers.orchestrator import HOSTS, IMAGE, Endpoint, Orchestrator, Product
-from bench.swarm_measure import Case, Metric
-from bench.swarm_service import LIMIT_S
-from bench.swarms import load_busybox
+from bench.swarm.measure import Case, Metric
 from tests.integration.cluster.gateway import Connection, host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import kill_all

@@ -16,8 +16,8 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
+from bench.harness.swarm_service import LIMIT_S
 from bench.peers.orchestrator import HOSTS, IMAGE, WEB_SERVER, WRITE_TIMEOUT_S, Endpoint
-from bench.swarm_service import LIMIT_S
 from tests.integration.cluster.docker_host import DockerHost
 from tests.integration.cluster.gateway import Connection, host_netns
 from tests.integration.cluster.host import Host

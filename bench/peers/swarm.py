@@ -8,11 +8,11 @@ from contextlib import closing, contextmanager
 from http.client import HTTPException
 from typing import Any
 
-from bench.api import Connection
-from bench.cpu_meter import cpu_meter
+from bench.harness.api import Connection
+from bench.harness.cpu_meter import cpu_meter
+from bench.harness.swarm_service import Service
+from bench.harness.swarms import Swarm, form_swarm
 from bench.peers.orchestrator import HOSTS, IMAGE, WEB_SERVER, WRITE_TIMEOUT_S, Endpoint
-from bench.swarm_service import Service
-from bench.swarms import Swarm, form_swarm
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.swarm import leader_of

@@ -8,10 +8,10 @@ from __future__ import annotations
 import argparse
 import sys
 
+from bench.managers.store import Report
 from bench.scale.fleet import Fleet
 from bench.scale.managers import run_cluster
 from bench.scale.phases import Run
-from bench.store import Report
 
 # Agents and tasks.
 CURVE = ((500, 25_000), (2_000, 100_000), (5_000, 250_000), (10_000, 1_000_000))

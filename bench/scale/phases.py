@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from urllib.parse import quote
 
+from bench.managers.store import Report
 from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, find_leader, get_pid, read_cpu_s, read_memory_bytes
 from bench.scale.probe import Probe
-from bench.store import Report
 from manager.overload.core.cluster_size import get_reconnect_grace_s
 from tests.integration.managers.process import ManagerProcess, ManagerResponse
 

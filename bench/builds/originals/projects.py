@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from bench.builds.comparison import Project, build
-from bench.servers import Server
+from bench.harness.servers import Server
 from tests.integration.node.debian import REPOSITORY, minimal_system
 
 _HERE = Path(__file__).parent

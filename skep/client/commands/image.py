@@ -17,7 +17,7 @@ from skep.api.types.image_cleanup import (
     RemovedImage,
 )
 from skep.client.command import Command
-from skep.client.commands.top_format import format_bytes
+from skep.client.commands.monitoring.top_format import format_bytes
 from skep.client.connection.api_client import connect
 from skep.client.core.names import join_names
 from skep.client.filters import add_filter_flag, group_filters

@@ -210,7 +210,9 @@ def test_listing_imports_no_slow_module_and_no_other_command(
     modules = set(run_python(code, "gateway", "status", "-q").stdout.split())
 
     assert modules & {*_SLOW_MODULES, *_NODE_MODULES} == set()
-    assert {name for name in modules if ".commands." in name} == {"skep.client.commands.gateway"}
+    assert {name for name in modules if ".commands." in name} == {
+        "skep.client.commands.gateway.status"
+    }
 
 
 def test_no_command_imports_a_slow_module_before_it_runs() -> None:
@@ -225,5 +227,5 @@ print(*sys.modules)
 
     modules = set(run_python(code).stdout.split())
 
-    assert "skep.client.commands.rollout" in modules
+    assert "skep.client.commands.rollouts.control" in modules
     assert modules & {*_SLOW_MODULES, *_NODE_MODULES} == set()

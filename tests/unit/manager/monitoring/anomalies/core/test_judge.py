@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench.traffic_simulation import DAY_S, WEEK_S, Profile, iter_findings
+from bench.managers.traffic_simulation import DAY_S, WEEK_S, Profile, iter_findings
 from manager.monitoring.anomalies.core.detector import MAX_SILENCE_S
 from manager.monitoring.anomalies.core.judge import ServiceJudge
 from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
@@ -54,7 +54,7 @@ def test_fifth_of_twenty_requests_a_second_is_found_within_14_seconds(gateways):
 
 @pytest.mark.slow
 def test_noisy_service_has_at_most_one_false_finding_in_a_week():
-    # `python -m bench.anomalies` simulates more weeks, and other services.
+    # `python -m bench.managers.anomalies` simulates more weeks, and other services.
     assert len([*iter_findings(Profile(), 1, WEEK_S)]) <= 1
 
 

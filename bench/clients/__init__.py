@@ -1,0 +1,1 @@
+"""Benchmarks of the `skep` command, and of its tunnels to tasks."""

@@ -1,0 +1,1 @@
+"""Benchmarks of one engine: containers, images, files, listings and logs."""

@@ -1,0 +1,1 @@
+"""Benchmarks of deploys, rollouts, drains and autoscaling."""

@@ -1,0 +1,1 @@
+"""The servers, swarms, load generators and meters that the benchmarks share."""

@@ -1,0 +1,1 @@
+"""Benchmarks of the managers' store, scheduler, links and statistics."""

@@ -1,0 +1,1 @@
+"""Benchmarks of overlay networks, their probes, and WireGuard."""

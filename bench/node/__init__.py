@@ -1,0 +1,1 @@
+"""Benchmarks of a node's footprint, installation, durability and upgrade."""

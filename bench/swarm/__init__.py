@@ -1,0 +1,1 @@
+"""Benchmarks of services and of the managers' API, beside Docker's swarm."""

@@ -1,0 +1,1 @@
+"""Benchmarks of moves and backups of volumes."""

@@ -1,0 +1,1 @@
+"""Commands for the access policy, users, logins, tokens, audit records and signed images."""

@@ -1,0 +1,1 @@
+"""Commands that set up, configure, upgrade, back up and restore a cluster."""

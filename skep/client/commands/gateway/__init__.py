@@ -1,0 +1,1 @@
+"""Commands that show the gateway's routes and requests."""

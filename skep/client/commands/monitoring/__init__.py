@@ -1,0 +1,1 @@
+"""Commands that show the cluster's problems, events, usage and dashboard."""

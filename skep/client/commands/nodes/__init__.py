@@ -1,0 +1,1 @@
+"""Commands that drain, recover and remove nodes."""

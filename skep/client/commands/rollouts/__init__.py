@@ -1,0 +1,1 @@
+"""Commands that show and control canaries and blue-green rollouts."""

@@ -1,0 +1,1 @@
+"""Commands that plan, deploy, show and remove stacks."""

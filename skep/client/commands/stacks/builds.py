@@ -1,0 +1,211 @@
+"""The builds of `skep stack plan` and `deploy`, and their place in the request.
+
+Until an image is built, its services have a *placeholder* digest, which depends only on the build's
+inputs. So a plan needs no build, and its id changes with the source.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from skep.api.errors import SkepError
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackDeployRequest, StackPlan, StackSpec
+from skep.client.builds.plan import (
+    BuildGroup,
+    PendingBuild,
+    explain_build,
+    fetch_build_plans,
+    get_reference,
+    group_services,
+    pin_service,
+    with_flags,
+)
+from skep.client.builds.source import read_source
+from skep.client.commands.stacks.hotfix import downgrade_busy_error
+from skep.client.commands.stacks.images import ImageLookup
+from skep.client.compose.core.builds import ServiceBuild
+from skep.client.compose.core.report import ComposeError
+from skep.client.connection.api_client import ApiClient, api_path
+from skep.client.output.terminal import print_warnings
+
+
+@dataclass(slots=True)
+class StackBuilds:
+    """The outcome of planning a stack's builds.
+
+    pinned:  the services that keep an image from an earlier build.
+    notes:   lines that say why an image is not built.
+    """
+
+    pending: list[PendingBuild] = field(default_factory=list)
+    pinned: list[ServiceSpec] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    def list_services(self) -> list[ServiceSpec]:
+        """Return all services with built images; those that wait have their placeholder."""
+        return [*self.pinned, *(s for b in self.pending for s in b.pin(b.placeholder))]
+
+    def describe(self, plan: StackPlan) -> StackPlan:
+        """Return a plan that lists the builds, and shows their placeholders as `(to be built)`."""
+        placeholders = [f"@{build.placeholder}" for build in self.pending]
+
+        def reword(text: str) -> str:
+            for placeholder in placeholders:
+                text = text.replace(placeholder, " (to be built)")
+            return text
+
+        changes = [
+            replace(c, Fields=[replace(f, New=f.New and reword(f.New)) for f in c.Fields])
+            for c in plan.Changes
+        ]
+        phases = [replace(phase, Images=[*map(reword, phase.Images)]) for phase in plan.Phases]
+        summaries = [build.summarize() for build in self.pending]
+        return replace(
+            plan,
+            Changes=changes,
+            Phases=phases,
+            Builds=summaries,
+            Warnings=[*map(reword, plan.Warnings)],
+            Errors=[*map(reword, plan.Errors)],
+        )
+
+
+def plan_builds(
+    api: ApiClient,
+    args: argparse.Namespace,
+    stack: StackSpec,
+    builds: Mapping[str, ServiceBuild],
+    lookup: ImageLookup,
+) -> StackBuilds:
+    """Decide what to build, without building or uploading anything. Errors: SkepError."""
+    result = StackBuilds()
+    builds = _drop_registry_images(args, stack, builds, lookup, result.notes)
+    definitions = {
+        name: with_flags(build.definition, pull=args.pull, no_cache=args.no_cache)
+        for name, build in builds.items()
+    }
+    groups = group_services(stack.Services, definitions)
+    if groups and args.build is False:
+        _keep_deployed_images(api, stack.Name, groups, builds, result)
+    elif groups:
+        print_warnings(dict.fromkeys(text for build in builds.values() for text in build.warnings))
+        if errors := dict.fromkeys(text for build in builds.values() for text in build.errors):
+            raise ComposeError("\n".join(errors))
+        _compare_sources(api, stack.Name, groups, result)
+    return result
+
+
+def build_images(
+    api: ApiClient, args: argparse.Namespace, request: StackDeployRequest, builds: StackBuilds
+) -> StackDeployRequest:
+    """Run the builds, and return the request with their images. Errors: SkepError.
+
+    The request is planned first, so that a deploy that would be refused builds nothing.
+    """
+    from skep.client.builds.run import run_builds  # noqa: PLC0415 - only builds need threads
+
+    _check_plan(api, args, request, builds)
+    digests = run_builds(api, args, builds.pending)
+    services = (s for b, d in zip(builds.pending, digests, strict=True) for s in b.pin(d))
+    built = replace(request, Spec=with_services(request.Spec, services))
+    if not request.PlanID:
+        return built
+    # The user's plan has placeholders. If that plan still holds after the one with real digests
+    # was made, both describe the same change, and the managers can check the latter.
+    built = replace(built, PlanID=_fetch_plan(api, built).ID)
+    _check_plan(api, args, request, builds)
+    return built
+
+
+def _check_plan(
+    api: ApiClient, args: argparse.Namespace, request: StackDeployRequest, builds: StackBuilds
+) -> None:
+    plan = builds.describe(downgrade_busy_error(_fetch_plan(api, request), args))
+    stack = request.Spec.Name
+    if plan.Errors:
+        raise SkepError("\n  ".join([f"stack {stack} was not changed:", *plan.Errors]))
+    if request.PlanID not in ("", plan.ID):
+        raise SkepError(
+            f"stack {stack}, its file or its source has changed since plan {request.PlanID}: "
+            "plan again"
+        )
+
+
+def _fetch_plan(api: ApiClient, request: StackDeployRequest) -> StackPlan:
+    return api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+
+
+def with_services(stack: StackSpec, services: Iterable[ServiceSpec]) -> StackSpec:
+    """Return a stack in which these services replace those with the same names."""
+    by_name = {service.Name: service for service in services}
+    return replace(stack, Services=[by_name.get(s.Name, s) for s in stack.Services])
+
+
+def _drop_registry_images(
+    args: argparse.Namespace,
+    stack: StackSpec,
+    builds: Mapping[str, ServiceBuild],
+    lookup: ImageLookup,
+    notes: list[str],
+) -> dict[str, ServiceBuild]:
+    """Return the builds without those whose image a registry provides, as with Compose."""
+    candidates = [
+        service
+        for service in stack.Services
+        if service.Name in builds and builds[service.Name].prefers_registry and not args.build
+    ]
+    if args.resolve_image == "never":
+        provided, reason = candidates, "--resolve-image is never"
+    else:
+        provided, reason = lookup.select_in_registry(candidates), "its registry has it"
+    for image in dict.fromkeys(get_reference(service).familiar for service in provided):
+        notes.append(f"Not building {image}, since {reason}: --build builds it.")
+    names = {service.Name for service in provided}
+    return {name: build for name, build in builds.items() if name not in names}
+
+
+def _keep_deployed_images(
+    api: ApiClient,
+    stack: str,
+    groups: Sequence[BuildGroup],
+    builds: Mapping[str, ServiceBuild],
+    result: StackBuilds,
+) -> None:
+    """Apply --no-build. A service whose `image` was never built is deployed by that name."""
+    plans = fetch_build_plans(api, stack, groups, [""] * len(groups))
+    for group, plan in zip(groups, plans, strict=True):
+        for service in group.services:
+            if (deployed := plan.Deployed.get(service.Name)) is not None:
+                result.pinned.append(pin_service(service, deployed))
+                result.notes.append(f"Not building for {service.Name}, which keeps its image.")
+            elif service.Name in builds and not builds[service.Name].has_image:
+                raise SkepError(f"service {service.Name} has no image yet: leave out --no-build")
+
+
+def _compare_sources(
+    api: ApiClient,
+    stack: str,
+    groups: Sequence[BuildGroup],
+    result: StackBuilds,
+) -> None:
+    sources = [read_source(group.definition) for group in groups]
+    print_warnings(dict.fromkeys(text for source in sources for text in source.warnings))
+    plans = fetch_build_plans(api, stack, groups, [source.compute_digest() for source in sources])
+    for group, source, plan in zip(groups, sources, plans, strict=True):
+        waiting, reasons = [], []
+        for service in group.services:
+            deployed = plan.Deployed.get(service.Name)
+            if reason := explain_build(source, deployed):
+                waiting.append(service)
+                reasons.append(reason)
+            elif deployed is not None:
+                result.pinned.append(pin_service(service, deployed))
+        if waiting and plan.Problem:
+            raise SkepError(f"cannot build for {waiting[0].Name}: {plan.Problem}")
+        if waiting:
+            result.pending.append(PendingBuild(source, plan, waiting, reasons[0]))

@@ -1,0 +1,420 @@
+"""`skep stack plan`, `deploy` and `rollback`: preview or apply a change to a whole stack.
+
+A *hazard* is a warning that the change may cause downtime or data loss.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cache, partial
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from skep.api.behavior_changes import STACK_BUILDS
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.labels.table.http import HTTP_CERTIFICATE
+from skep.api.types.gateway import GatewayStatus
+from skep.api.types.stacks import (
+    DEFAULT_DEADLINE_NS,
+    DeployState,
+    PlannedPhase,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackRollbackRequest,
+    StackSpec,
+)
+from skep.client.command import Command, UsageError
+from skep.client.commands.stacks.files import (
+    add_defaults_flag,
+    add_file_arguments,
+    fetch_settings,
+    load_from_arguments,
+)
+from skep.client.commands.stacks.format import (
+    format_changes,
+    format_phases,
+    format_plan,
+    format_rollback_plan,
+)
+from skep.client.commands.stacks.hotfix import (
+    add_hotfix_flags,
+    apply_hotfix_flags,
+    downgrade_busy_error,
+    send_when_idle,
+)
+from skep.client.commands.stacks.notes import add_commit_flag, add_message_flag, with_notes
+from skep.client.commands.stacks.secrets import (
+    add_secret_flags,
+    add_show_values_flag,
+    check_plan_keeps_secrets,
+    fetch_rollback_plan,
+    redact_result,
+    require_keep_secrets_support,
+)
+from skep.client.commands.stacks.show import add_stack_argument
+from skep.client.commands.stacks.watch import (
+    WAIT_HELP,
+    add_stable_flag,
+    add_wait_flags,
+    watch_deploy,
+)
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from skep.client.connection.node import is_change_disabled, require_flag_support
+from skep.client.credentials import find_registry_auth
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.hazards import merge_hazards, print_hazards
+from skep.client.output.terminal import print_error, print_lines, print_warnings
+from skep.client.waiting import is_transient, parse_seconds
+
+if TYPE_CHECKING:
+    from skep.client.commands.stacks.builds import StackBuilds
+    from skep.client.compose.load import LoadedStack
+
+_FLAGS_SINCE_0_4 = ("message", "commit", "replace", "skip_canary", "now")
+
+
+def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
+    add_file_arguments(parser)
+    parser.add_argument(
+        "--prune",
+        action="store_true",
+        help="after a successful deploy, remove the objects that are no longer in the file",
+    )
+    parser.add_argument(
+        "--resolve-image",
+        choices=("always", "changed", "never"),
+        default="always",
+        help="when to ask the registry for an image's digest (default: always)",
+    )
+    parser.add_argument(
+        "--with-registry-auth",
+        action="store_true",
+        help="use the credentials of `docker login`, and send them to the nodes",
+    )
+    add_defaults_flag(
+        parser,
+        "switch the stack to the defaults of this level (default: a new stack gets the "
+        "cluster's compatibility level, and an existing stack keeps its own)",
+    )
+    _add_build_flags(parser)
+    add_secret_flags(parser)
+    add_show_values_flag(parser)
+    add_hotfix_flags(parser)
+
+
+def _add_build_flags(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_mutually_exclusive_group()
+    for flag, value, text in (
+        ("--build", True, "use `build` even if a registry has the service's `image`"),
+        ("--no-build", False, "build nothing; services keep their built images"),
+    ):
+        group.add_argument(flag, dest="build", action="store_const", const=value, help=text)
+    parser.add_argument(
+        "--pull", action="store_true", help="build again, with the newest base images"
+    )
+    parser.add_argument("--no-cache", action="store_true", help="build again, without the cache")
+
+
+def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
+    add_message_flag(parser)
+    parser.add_argument(
+        "--deadline",
+        type=parse_seconds,
+        default=DEFAULT_DEADLINE_NS / 1e9,
+        metavar="DURATION",
+        help="roll back after this long without progress (default: 10m)",
+    )
+    parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
+    # Accept docker's spellings, so that existing scripts keep working.
+    for flag, action in (("--detach=true", "store_true"), ("--detach=false", "store_false")):
+        parser.add_argument(
+            flag, dest="detach", action=action, default=False, help=argparse.SUPPRESS
+        )
+    add_wait_flags(parser)
+    add_format_flags(parser, quiet_help="print only hazards, warnings and failures")
+
+
+def _build_request(
+    api: ApiClient, args: argparse.Namespace
+) -> tuple[StackDeployRequest, LoadedStack, StackBuilds | None]:
+    """Load the compose files; return the deploy request, the loaded stack, and any builds."""
+    from skep.client.commands.stacks.images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
+    from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - also slow
+
+    if args.build is False and (args.pull or args.no_cache):
+        raise UsageError("--pull and --no-cache are for builds, so --no-build excludes them")
+    get_settings = cache(partial(fetch_settings, api, args.defaults))
+    loaded = load_from_arguments(
+        args, get_settings, lambda: args.build or not is_change_disabled(api, STACK_BUILDS)
+    )
+    settings = get_settings(loaded.spec.Name)
+    stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
+    images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
+    auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
+    lookup, builds, built = ImageLookup(api, auth), None, []
+    if loaded.builds:
+        from skep.client.commands.stacks.builds import plan_builds, with_services  # noqa: PLC0415 - also slow
+
+        builds = plan_builds(api, args, stack, loaded.builds, lookup)
+        built = builds.list_services()
+        stack = with_services(stack, built)
+        print_lines(() if args.quiet else builds.notes, sys.stderr)
+    get_hint = partial(_suggest_registry_auth, args)
+    pinned_spec, denied_services = pin_images(
+        api, stack, args.resolve_image, lookup, get_hint, [service.Name for service in built]
+    )
+    request = StackDeployRequest(
+        Spec=pinned_spec,
+        Prune=args.prune,
+        RegistryAuth=auth,
+        # A new stack must record the defaults that its files were read with, even if the level or
+        # the leader has changed since.
+        Defaults=settings.Defaults if settings.IsNew else args.defaults,
+        RestoreSecrets=args.restore_secrets,
+        DeniedServices=denied_services,
+        Project=loaded.project,
+    )
+    return request, loaded, builds
+
+
+def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:
+    """Suggest --with-registry-auth if `docker login` has stored credentials for the image."""
+    with suppress(InvalidArgument):  # a broken credential helper must not stop this deploy
+        if not args.with_registry_auth and find_registry_auth(args, image):
+            return (
+                f"`docker login` has credentials for {image}, but only --with-registry-auth sends "
+                "them: without it, the tag is not resolved, and nodes can pull the image only with "
+                "the credentials of an earlier deploy"
+            )
+    return ""
+
+
+def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_spec_arguments(parser)
+    parser.add_argument(
+        "--detailed-exitcode", action="store_true", help="exit with 7 if there are changes"
+    )
+    add_format_flags(parser, quiet_help="print only the plan's id, for `deploy --plan`")
+
+
+def _plan(args: argparse.Namespace) -> int:
+    api = connect(args)
+    request, loaded, builds = _build_request(api, args)
+    request = apply_hotfix_flags(request, args)
+    require_flag_support(api, _list_flags_since_0_4(args))
+    plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    plan = downgrade_busy_error(plan, args)
+    if args.restore_secrets is False:
+        check_plan_keeps_secrets(plan)
+    plan = replace(plan, Hazards=merge_hazards(plan.Hazards, loaded.hazards))
+    plan = redact_result(builds.describe(plan) if builds else plan, args, loaded)
+    print_hazards(plan.Hazards)
+    print_warnings(plan.Warnings)
+    _print_phases(args, plan.Phases)
+    print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
+    if plan.Errors:
+        raise SkepError(
+            "\n  ".join([f"a deploy of stack {plan.Stack} would be refused:", *plan.Errors])
+        )
+    return ExitCode.CHANGES if plan.Changes and args.detailed_exitcode else ExitCode.OK
+
+
+def _print_phases(args: argparse.Namespace, phases: Sequence[PlannedPhase]) -> None:
+    """Print the phases to stderr, since scripts written for 0.3.0 parse stdout for the changes."""
+    if not args.quiet and not args.format:
+        print_lines(format_phases(phases), sys.stderr)
+
+
+def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_spec_arguments(parser)
+    parser.add_argument(
+        "--plan", metavar="ID", help="deploy only if the changes still match this plan"
+    )
+    add_commit_flag(parser)
+    _add_progress_arguments(parser)
+    add_stable_flag(parser)
+
+
+def _deploy(args: argparse.Namespace) -> int:
+    if args.plan == "":  # an unset shell variable must not disable the plan check
+        raise UsageError("--plan needs the id that `skep stack plan -q` prints")
+    if args.until_stable and args.detach:
+        raise UsageError("--until-stable waits, so --detach excludes it")
+    api = connect(args)
+    request, loaded, builds = _build_request(api, args)
+    request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
+    request = apply_hotfix_flags(with_notes(request, args), args)
+    if builds is not None and builds.pending:
+        from skep.client.commands.stacks.builds import build_images  # noqa: PLC0415 - slow to import
+
+        request = build_images(api, args, request, builds)
+    exit_code = _start_and_wait(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
+    if exit_code == ExitCode.OK:
+        print_warnings(_fetch_certificate_errors(api, request.Spec))
+    return exit_code
+
+
+def _fetch_certificate_errors(api: ApiClient, spec: StackSpec) -> list[str]:
+    """Return the failed orders of a stack's certificates, for which its deploy does not wait."""
+    names = {service.Name for service in spec.Services if HTTP_CERTIFICATE.name in service.Labels}
+    if not names:
+        return []
+    try:
+        routes = api.get("/cluster/gateway", GatewayStatus).Routes
+    except SkepError as error:  # the deploy has succeeded anyway
+        return [f"cannot check the stack's certificates: {error.message}"]
+    errors = (route.CertificateError for route in routes if route.Service in names)
+    return [f"{error}. See `skep gateway status`." for error in dict.fromkeys(errors) if error]
+
+
+def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument(
+        "--to", type=int, metavar="REVISION", help="a revision number from `skep stack history`"
+    )
+    parser.add_argument(
+        "--dry-run", action="store_true", help="show the hazards and changes, and change nothing"
+    )
+    parser.add_argument(
+        "--now",
+        action="store_true",
+        help="replace all tasks at once, without waiting for delays or open streams",
+    )
+    add_secret_flags(parser)
+    add_show_values_flag(parser)
+    _add_progress_arguments(parser)
+
+
+def _roll_back(args: argparse.Namespace) -> int:
+    if args.to is not None and args.to < 1:
+        raise UsageError("--to needs a revision number: they count from 1")
+    request = StackRollbackRequest(Revision=args.to or 0, Deadline=round(args.deadline * 1e9))
+    request = replace(request, RestoreSecrets=args.restore_secrets, Message=args.message)
+    request = replace(request, Immediate=args.now)
+    if args.dry_run:
+        return _plan_rollback(args, request)
+    return _start_and_wait(connect(args), args, args.stack, "rollback", request)
+
+
+def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> int:
+    plan = redact_result(fetch_rollback_plan(connect(args), args.stack, request), args)
+    print_hazards(plan.Hazards)
+    print_warnings(plan.Warnings)
+    print_object(args, plan, [] if args.quiet else format_rollback_plan(plan))
+    if plan.Errors:
+        raise SkepError(
+            "\n  ".join([f"a rollback of stack {plan.Stack} would be refused:", *plan.Errors])
+        )
+    return ExitCode.OK
+
+
+def _start_and_wait(
+    api: ApiClient,
+    args: argparse.Namespace,
+    stack: str,
+    verb: str,
+    body: object,
+    *,
+    loaded: LoadedStack | None = None,
+) -> int:
+    """Start a deploy or a rollback, show its changes, and wait for its result."""
+    _check_reachable(api, stack)
+    if args.restore_secrets is False:
+        require_keep_secrets_support(api, stack, body)
+    require_flag_support(api, _list_flags_since_0_4(args))
+    send = partial(api.post, api_path("stacks", stack, verb), StackDeployResponse, body=body)
+    try:
+        response = send_when_idle(api, args, stack, send)
+    except SkepError as error:
+        if not is_transient(error):
+            raise
+        print_error(
+            f"{args.prog}: {error.message}\n"
+            f"If the {verb} has started, it continues: see `skep stack status {stack}`."
+        )
+        return ExitCode.UNKNOWN
+    if isinstance(response, ExitCode):
+        return response
+    hazards = merge_hazards(response.Hazards, loaded.hazards if loaded else ())
+    response = redact_result(replace(response, Hazards=hazards), args, loaded)
+    print_hazards(response.Hazards)
+    print_warnings(response.Warnings)
+    _print_phases(args, response.Phases)
+    if response.IsUnchanged:
+        lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]
+    else:
+        action = "Undoing" if response.IsAborted else "Deploying"
+        lines = [
+            *format_changes(response.Changes),
+            f"{action} revision {response.Revision} of stack {stack}.",
+        ]
+    # A repeated deploy of a release that is still watched waits too.
+    waits_anyway = getattr(args, "until_stable", False)
+    if (response.IsUnchanged and not waits_anyway) or args.detach:
+        print_object(args, response, [] if args.quiet else lines)
+        return ExitCode.OK
+    if not args.quiet and not args.format:
+        print_lines(lines)
+    target_state = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
+    return watch_deploy(api, args, stack, response.Revision, target_state)
+
+
+def _list_flags_since_0_4(args: argparse.Namespace) -> list[str]:
+    """Return the flags on the command line that a 0.3.0 manager would ignore."""
+    return [f"--{name.replace('_', '-')}" for name in _FLAGS_SINCE_0_4 if getattr(args, name, None)]
+
+
+def _check_reachable(api: ApiClient, stack: str) -> None:
+    """Check that a manager and the leader respond before the request is sent.
+
+    If the request itself failed, the client could not tell whether the deploy had started.
+    """
+    try:
+        api.call("GET", api_path("stacks", stack, "revisions"))
+    except ErrorResponse as error:
+        if error.message != f"stack {stack} not found":
+            raise
+
+
+PLAN = Command(
+    description="Show what a deploy would build and change: objects, fields, and the tasks that "
+    "would be replaced or be unschedulable. Nothing is built or changed.\n\n"
+    "Exit codes: 0: the stack can be deployed; 1: a deploy would be refused; with "
+    "--detailed-exitcode, 7: there are changes.",
+    examples=(
+        "skep stack plan -c shop.yml shop",
+        "skep stack plan -c shop.yml --prune --detailed-exitcode shop",
+    ),
+    add_arguments=_add_plan_arguments,
+    run=_plan,
+)
+DEPLOY = Command(
+    description="Check a whole stack, build its changed images in the cluster, deploy it, and wait "
+    "for the result. If a service fails, the managers roll the whole stack back, even if this "
+    f"command was interrupted.\n\n{WAIT_HELP}",
+    examples=(
+        "skep stack deploy -c shop.yml shop",
+        "skep stack deploy -c shop.yml -c prod.yml --prune --with-registry-auth shop",
+        "skep stack deploy -c shop.yml --until-paused shop  # return at a canary's gate",
+        "skep stack deploy -c shop.yml --replace --skip-canary -m 'Fix the login' shop",
+    ),
+    add_arguments=_add_deploy_arguments,
+    run=_deploy,
+)
+ROLLBACK = Command(
+    description="Return a stack to an earlier revision, by default the previous one, without "
+    f"canaries. During a deploy, undo that deploy.\n\n{WAIT_HELP}",
+    examples=(
+        "skep stack rollback shop",
+        "skep stack rollback shop --to 3 --dry-run",
+        "skep stack rollback shop --restore-secrets  # also undo rotations",
+    ),
+    add_arguments=_add_rollback_arguments,
+    run=_roll_back,
+)

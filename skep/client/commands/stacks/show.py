@@ -1,0 +1,147 @@
+"""`skep stack ls`, `status` and `history`: show stacks, their deploys and their revisions."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus, WatchState
+from skep.client.command import Command, UsageError
+from skep.client.commands.stacks.format import format_result, format_service_state
+from skep.client.commands.stacks.notes import format_note_cells, format_notes
+from skep.client.commands.stacks.watch import (
+    WAIT_HELP,
+    add_stable_flag,
+    add_wait_flags,
+    watch_deploy,
+)
+from skep.client.connection.api_client import api_path, connect
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
+from skep.client.output.terminal import is_terminal
+from skep.client.times import format_time
+
+
+def add_stack_argument(parser: argparse.ArgumentParser) -> None:
+    """Add the argument that names a stack."""
+    parser.add_argument("stack", metavar="STACK", help="name of the stack")
+
+
+def _list_stacks(args: argparse.Namespace) -> None:
+    stacks = connect(args).get("/stacks", list[StackStatus])
+    headings = ("NAME", "SERVICES", "TASKS", "REVISION", "STATE", "CREATED", "BY")
+    print_listing(args, stacks, headings, _format_stack)
+
+
+def _format_stack(stack: StackStatus) -> Sequence[str]:
+    running = sum(service.RunningTasks for service in stack.Services)
+    desired = sum(service.DesiredTasks for service in stack.Services)
+    revision = ("-",) * 4 if stack.Revision is None else _format_revision(stack.Revision)[:4]
+    return stack.Name, str(len(stack.Services)), f"{running}/{desired}", *revision
+
+
+def _format_revision(revision: StackHistoryEntry) -> Sequence[str]:
+    return (
+        str(revision.Number),
+        revision.State.replace("_", " "),
+        format_time(revision.CreatedAt),
+        revision.Author or "-",
+        _describe_revision(revision),
+    )
+
+
+def _describe_revision(revision: StackHistoryEntry) -> str:
+    watch = revision.Watch
+    if revision.Reason or watch is None:
+        return revision.Reason or revision.Summary
+    if watch.State is WatchState.WATCHING:
+        return f"{revision.Summary} (watched until {format_time(watch.EndsAt)})"
+    return f"{revision.Summary} (watch {watch.State}{watch.Reason and f': {watch.Reason}'})"
+
+
+def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument(
+        "--wide",
+        action="store_true",
+        help="add commits, images and messages (default on a terminal, or if there is a note)",
+    )
+    add_format_flags(parser, quiet_help="print only revision numbers")
+
+
+def _show_history(args: argparse.Namespace) -> None:
+    path = api_path("stacks", args.stack, "revisions")
+    revisions = connect(args).get(path, list[StackHistoryEntry])
+    headings = ("REVISION", "STATE", "CREATED", "BY", "DESCRIPTION")
+    if args.wide or is_terminal() or any(r.Message or r.Commit for r in revisions):
+        print_listing(
+            args,
+            revisions,
+            (*headings, "COMMIT", "IMAGES", "MESSAGE"),
+            lambda revision: (*_format_revision(revision), *format_note_cells(revision, revisions)),
+        )
+    else:  # keep the columns of release 0.3.0, which scripts parse
+        print_listing(args, revisions, headings, _format_revision)
+
+
+def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument("-w", "--watch", action="store_true", help="wait until the deploy ends")
+    parser.add_argument(
+        "--revision", type=int, metavar="N", help="show this revision instead of the newest"
+    )
+    add_wait_flags(parser)
+    add_stable_flag(parser)
+    add_format_flags(parser, quiet_help="print only the state; while waiting, only failures")
+
+
+def _show_status(args: argparse.Namespace) -> int:
+    if args.revision is not None and args.revision < 1:
+        raise UsageError("--revision needs a revision number: they count from 1")
+    api, number = connect(args), args.revision or 0
+    path, query = api_path("stacks", args.stack), {"revision": number} if number else {}
+    if args.watch or args.until_paused or args.until_stable or args.timeout is not None:
+        if number:  # the wait would mistake a missing revision for a removed stack
+            api.get(path, StackStatus, query=query)
+        return watch_deploy(api, args, args.stack, number)
+    status = api.get(path, StackStatus, query=query)
+    state = "none" if status.Revision is None else status.Revision.State
+    print_object(args, status, [state] if args.quiet else _format_status(status))
+    return ExitCode.OK
+
+
+def _format_status(status: StackStatus) -> Iterator[str]:
+    if status.Revision is None:
+        yield f"Stack {status.Name} has no revisions: `skep stack deploy` takes it over."
+    else:
+        yield from format_result(status.Name, status.Revision, status.FailedTasks)
+        yield from format_notes(status.Revision)
+    if rows := [*map(_format_service, status.Services)]:
+        yield from ("", *format_table([("SERVICE", "TASKS", "IMAGE", "PROGRESS"), *rows]))
+
+
+def _format_service(service: StackServiceStatus) -> Sequence[str]:
+    tasks = f"{service.RunningTasks}/{service.DesiredTasks}"
+    return service.Name, tasks, service.Image.partition("@")[0], format_service_state(service)
+
+
+LS = Command(
+    description="List the stacks, with the result of each one's last deploy.",
+    examples=("skep stack ls", "skep stack ls --format json"),
+    add_arguments=partial(add_format_flags, quiet_help="print only names"),
+    run=_list_stacks,
+)
+STATUS = Command(
+    description="Show a stack's services, and the progress or the result of its last deploy.\n\n"
+    f"{WAIT_HELP}",
+    examples=("skep stack status shop", "skep stack status --watch --timeout 10m shop"),
+    add_arguments=_add_status_arguments,
+    run=_show_status,
+)
+HISTORY = Command(
+    description="List the revisions of a stack, newest first: who deployed each, and its result.",
+    examples=("skep stack history shop", "skep stack history shop --format json"),
+    add_arguments=_add_history_arguments,
+    run=_show_history,
+)

@@ -1,0 +1,191 @@
+"""Poll a stack's deploy until it ends, print its progress, and choose the exit code."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import time
+from collections.abc import Sequence
+from functools import partial
+
+from skep.api.behavior_changes import DEPLOY_LOG
+from skep.api.errors import NotFound
+from skep.api.labels.table.rollouts import AUTO_ROLLBACK
+from skep.api.types.stacks import (
+    DeployState,
+    ServiceState,
+    StackServiceStatus,
+    StackStatus,
+    WatchState,
+)
+from skep.client.commands.stacks.format import format_result, format_service_state, format_state
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.connection.node import fetch_compatibility_level
+from skep.client.core.deploy_progress import DeployTracker
+from skep.client.exit_codes import ExitCode
+from skep.client.output.deploy_table import format_deploy_table
+from skep.client.output.progress import Progress
+from skep.client.output.terminal import print_error, print_lines
+from skep.client.waiting import add_timeout_flag, wait
+
+WAIT_HELP = (
+    "Exit codes of the wait: 0: deployed, or paused at a gate with --until-paused; 1: refused, "
+    "rolled back or superseded; 3: a rollout was paused by a failure or by missing data; 4: timed "
+    "out, while the deploy continues; 5: no response from the daemon."
+)
+_PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
+_AUTH_HINT = "For a private registry, run `docker login`, and deploy with --with-registry-auth."
+_UNWATCHED_NOTE = (
+    f"It has no watch period: that needs the label {AUTO_ROLLBACK}, and an earlier release."
+)
+
+
+def add_wait_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that end a wait early."""
+    parser.add_argument(
+        "--until-paused",
+        action="store_true",
+        help="also succeed once all remaining rollouts are waiting for promotion",
+    )
+    add_timeout_flag(parser)
+
+
+def add_stable_flag(parser: argparse.ArgumentParser) -> None:
+    """Add the flag that extends a wait over the watch period."""
+    parser.add_argument(
+        "--until-stable",
+        action="store_true",
+        help=f"also wait for the watch period of {AUTO_ROLLBACK}, and fail unless it passes",
+    )
+
+
+def watch_deploy(
+    api: ApiClient,
+    args: argparse.Namespace,
+    stack: str,
+    number: int = 0,
+    goal: DeployState = DeployState.DEPLOYED,
+) -> ExitCode:
+    """Watch a revision (by default the newest), and return OK if it ends in the state `goal`."""
+    watch = _DeployWatch(api, args, stack, number, goal)
+    flag = "--until-stable" if watch.until_stable else "--watch"
+    on_timeout = f"the deploy continues: see `skep stack status {flag} {stack}`"
+    exit_code = wait(args, watch.poll, on_timeout=on_timeout)
+    if watch.result and exit_code is not ExitCode.OK:
+        print_error("\n".join(watch.result))
+    elif not args.quiet and not args.format:
+        print_lines(watch.result)
+    return exit_code
+
+
+class _DeployWatch:
+    """Polls the deploy of one revision; `result` holds the lines to print when the wait ends.
+
+    `number` is the revision number; 0 selects the newest revision at the time of the first poll.
+    """
+
+    def __init__(
+        self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
+    ) -> None:
+        self.result: list[str] = []
+        self.until_stable: bool = getattr(args, "until_stable", False)
+        self._api = api
+        self._stack = stack
+        self._number = number
+        self._target_state = goal
+        self._until_paused = args.until_paused
+        self._has_format_flag = bool(args.format)
+        self._is_quiet = args.quiet
+        self._has_timed_log: bool | None = None
+        self._tracker = DeployTracker()
+        self._started_s = time.monotonic()
+        self._hints: Sequence[str] = ()
+
+    def poll(self, progress: Progress) -> ExitCode | None:
+        try:
+            path, query = api_path("stacks", self._stack), {"revision": self._number}
+            status = self._api.get(path, StackStatus, query=query)
+        except ErrorResponse as error:
+            if error.http_status != 404 or not self._number:
+                raise
+            self.result = [f"Stack {self._stack} was removed during its deploy."]
+            return ExitCode.FAILED
+        revision = status.Revision
+        if revision is None:
+            raise NotFound(f"stack {self._stack} has no revisions: use `skep stack deploy`")
+        self._number = revision.Number
+        summary = format_result(self._stack, revision, status.FailedTasks)
+        headlines = []
+        hints = [
+            f"Run `skep rollout {'promote' if s.State is ServiceState.PAUSED else 'resume'} "
+            f"{s.Name}` to continue, or `skep stack rollback {self._stack}`."
+            for s in status.Services
+            if s.State in (ServiceState.PAUSED, ServiceState.HALTED)
+        ]
+        exit_code = self._get_exit_code(status, revision.State)
+        if exit_code is not None:
+            errors = [revision.Reason, *revision.Errors]
+            is_pull_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
+            self.result = [*summary, *hints, *([_AUTH_HINT] if is_pull_denied else [])]
+            if self.until_stable and revision.State is DeployState.DEPLOYED and not revision.Watch:
+                self.result.append(_UNWATCHED_NOTE)
+        elif revision.State is DeployState.ROLLING_BACK:
+            self.result = summary  # printed if the wait ends before the rollback finishes
+            headlines = [f"{format_state(self._stack, revision)}."]
+        elif revision.State is DeployState.DEPLOYED:  # in its watch period
+            hints = summary
+        elif revision.Phase and revision.State is not DeployState.PAUSED:
+            headlines = [f"Phase: {revision.Phase}"]
+        is_idle = exit_code is None and revision.State in (DeployState.PAUSED, DeployState.DEPLOYED)
+        self._show(progress, status, revision.State, headlines, hints if is_idle else [])
+        return exit_code
+
+    def _show(
+        self,
+        progress: Progress,
+        status: StackStatus,
+        state: DeployState,
+        headlines: Sequence[str],
+        hints: Sequence[str],
+    ) -> None:
+        """Redraw the table on a terminal; else log the events, or each change as 0.3.0 does."""
+        is_timed = not progress.is_live and self._should_time_log()
+        events = self._tracker.update(status, time.monotonic() - self._started_s)
+        if progress.is_live:
+            rows = [row for _, row in sorted(self._tracker.rows.items())]
+            progress.draw(partial(format_deploy_table, rows, [*headlines, *hints]))
+        elif is_timed:
+            progress.log(*events, *(hint for hint in hints if hint not in self._hints))
+            self._hints = hints
+        else:
+            lines = [_format_progress(service) for service in status.Services if service.State]
+            marks = [state] if self._has_format_flag else []
+            progress.report(status, *marks, *headlines, *lines, *hints)
+
+    def _should_time_log(self) -> bool:
+        if self._has_format_flag or self._is_quiet:
+            return False
+        if self._has_timed_log is None:
+            level = fetch_compatibility_level(self._api)
+            self._has_timed_log = not DEPLOY_LOG.is_disabled_at(level)
+        return self._has_timed_log
+
+    def _get_exit_code(self, status: StackStatus, state: DeployState) -> ExitCode | None:
+        watch = status.Revision and status.Revision.Watch
+        if state is DeployState.DEPLOYED and watch is not None:
+            if self.until_stable and watch.State is WatchState.WATCHING:
+                return None
+            is_cancelled = self.until_stable and watch.State is WatchState.CANCELLED
+            if is_cancelled or watch.State is WatchState.FAILED:
+                return ExitCode.FAILED
+        if state.is_final:
+            return ExitCode.OK if state is self._target_state else ExitCode.FAILED
+        if any(service.State is ServiceState.HALTED for service in status.Services):
+            return ExitCode.HALTED
+        return ExitCode.OK if state is DeployState.PAUSED and self._until_paused else None
+
+
+def _format_progress(service: StackServiceStatus) -> str:
+    """Return a service's progress line. Failure reasons appear only in the final result."""
+    has_failed = service.State in (ServiceState.FAILED, ServiceState.CRASHING)
+    return f"{service.Name}: {service.State if has_failed else format_service_state(service)}"

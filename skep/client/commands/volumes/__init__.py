@@ -1,0 +1,1 @@
+"""Commands that list, move, back up and restore volumes."""

@@ -1,0 +1,55 @@
+"""`skep stack deploy` warns of certificates whose orders have failed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from skep.client.main import main
+from tests.fakes.scripted_daemon import ScriptedDaemon
+from tests.unit.skep.client.commands.stacks.test_watch import status
+
+DEPLOY = ["stack", "deploy", "--resolve-image=never", "--quiet", "shop"]
+COMPOSE_FILE = """
+services:
+  web:
+    image: web
+    deploy: {labels: {skep.http.port: 80, skep.http.host: a.test, skep.http.certificate: acme}}
+"""
+
+
+@pytest.fixture
+def daemon(
+    scripted_daemon: ScriptedDaemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> ScriptedDaemon:
+    (tmp_path / "compose.yaml").write_text(COMPOSE_FILE)
+    monkeypatch.chdir(tmp_path)
+    scripted_daemon.responses = {
+        "/stacks/shop/settings": {"Defaults": "0.4.0"},
+        "/stacks/shop/revisions": [],
+        "/stacks/shop/deploy": {"Revision": 2},
+        "/stacks/shop": status("deployed")[1],
+    }
+    return scripted_daemon
+
+
+@pytest.mark.parametrize("is_unchanged", [False, True])
+def test_failed_order_of_the_stack_gets_one_warning(
+    daemon: ScriptedDaemon, capsys: pytest.CaptureFixture[str], is_unchanged: bool
+) -> None:
+    errors = [("shop_web", "no DNS"), ("shop_web", "no DNS"), ("shop_web", ""), ("blog", "other")]
+    routes = [{"Service": name, "Port": 80, "CertificateError": error} for name, error in errors]
+    daemon.responses["/cluster/gateway"] = {"Routes": routes, "Problems": []}
+    daemon.responses["/stacks/shop/deploy"] = {"Revision": 2, "IsUnchanged": is_unchanged}
+
+    assert main(DEPLOY) == 0
+    assert capsys.readouterr().err == "Warning: no DNS. See `skep gateway status`.\n"
+
+
+@pytest.mark.usefixtures("daemon")
+def test_deploy_succeeds_although_its_certificates_cannot_be_checked(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert main(DEPLOY) == 0
+    assert "cannot check the stack's certificates" in capsys.readouterr().err

@@ -1,0 +1,60 @@
+"""`skep stack rm` reports what it could not remove or wait for, against a scripted daemon."""
+
+from __future__ import annotations
+
+from tests.unit.skep.client.commands.scripted_daemon import run_scripted
+from tests.unit.skep.client.commands.services.test_scale import nodes, task, tasks
+from tests.unit.skep.client.commands.stacks.test_watch import NOT_FOUND, status
+
+NONE = (200, [])
+WEB = (200, [{"ID": "s", "Spec": {"Name": "shop_web"}}])
+NETWORK = (200, [{"Id": "n", "Name": "shop_default"}])
+REMOVE_WEB = [WEB, WEB, (200, {}), NONE, NONE]
+"""The responses up to the list of networks."""
+
+
+def remove(*responses) -> int:
+    return run_scripted(responses, "stack", "rm", "shop")
+
+
+def test_missing_stack_is_no_error(capsys) -> None:
+    assert remove(NONE, NOT_FOUND, NONE) == 0
+    assert tuple(capsys.readouterr()) == ("", "Nothing found in stack: shop\n")
+
+
+def test_first_deploy_without_services_is_not_reported_as_removed(capsys) -> None:
+    assert remove(NONE, status("deploying")) == 1
+    assert "skep stack rollback shop" in capsys.readouterr().err
+
+
+def test_network_in_use_fails_the_removal(capsys) -> None:
+    assert remove(*REMOVE_WEB, NETWORK, (400, {"message": "in use"}), NONE) == 1
+    assert capsys.readouterr().err.endswith("completely:\n  network shop_default: in use\n")
+
+
+def test_service_that_stays_keeps_the_other_objects(capsys) -> None:
+    assert remove(WEB, WEB, (403, {"message": "denied"}), NONE) == 1
+    assert capsys.readouterr().out == "Removing service shop_web\n"
+
+
+def test_wait_names_a_node_that_is_down(capsys) -> None:
+    stopping = [tasks(task("a", 1, desired="remove")), NONE]
+
+    assert remove(*REMOVE_WEB, NONE, NONE, *stopping, nodes("ready"), *stopping, nodes("down")) == 0
+    assert "node node1 is down" in capsys.readouterr().err
+
+
+def test_stack_that_is_deployed_again_fails_the_wait(capsys) -> None:
+    assert remove(*REMOVE_WEB, NONE, NONE, NONE, WEB) == 1
+    assert "has services again" in capsys.readouterr().err
+
+
+def test_stack_of_another_scope_is_not_reported_as_missing(capsys) -> None:
+    assert remove(NONE, (403, {"message": "permission denied"}), NONE) == 1
+    assert capsys.readouterr().err == "skep stack rm: permission denied\n"
+
+
+def test_networks_are_removed_without_the_right_to_inspect_the_stack() -> None:
+    denied = 403, {"message": "permission denied"}
+
+    assert remove(NONE, denied, NONE, NONE, NONE, NETWORK, (200, {}), NONE) == 0
