@@ -1,4 +1,4 @@
-"""Gather the inputs of a container's OCI spec, which `core/runtime/oci_spec.py` builds."""
+"""Gather the inputs of a container's OCI spec, which `runtime/core/oci_spec.py` builds."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@
                                           on_event   record each change
                                           reconcile  plan, then commit with store.batch
 
-Each feature has its loops in its own folder, and `leader/` starts them.
+Each feature has its loops in its own folder, and adds them to each `Term` (`term.py`).
 
 Invariants:
 - A loop keeps only state that it can read from the store again. It resyncs when it starts, after a
@@ -23,7 +23,7 @@ Invariants:
 - A node's status report changes only that node's tasks, and only advances their state. The node's
   timestamp is clamped between the time of the previous report and the leader's current time.
 
-To add a loop for services, write a class with `resync`, `on_event`, `reconcile` and `run`, register
-it in leader/service_loops.py, and test it in test_service_loops.py, which runs all loops with
-simulated agents. Other leader loops need only `run`, and are registered in leader/services.py.
+A loop for services is a class with `resync`, `on_event`, `reconcile` and `run`; other loops need
+only `run`. Add it in the feature's `feature.py`, with `term.add_loop`. A loop that fails is
+restarted, and `skep status` names it.
 """
