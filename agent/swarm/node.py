@@ -141,6 +141,7 @@ class SwarmNode:
 
     async def stop(self) -> None:
         """Stop the session and the manager, but keep their files."""
+        self._started_s = None  # an error in the clean-up is no reason for the daemon to exit
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait({self._task})

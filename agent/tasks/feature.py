@@ -39,11 +39,8 @@ def build_hooks(worker: TaskWorker) -> Hooks:
 
 
 def _create(context: NodeContext) -> Hooks:
-    engine, containers, settings = (
-        context.engine,
-        context.engine.containers,
-        context.engine.containers.settings,
-    )
+    engine, containers = context.engine, context.engine.containers
+    settings = containers.settings
     executor = EngineExecutor(
         containers, engine.overlay.state, context.get(PeerPuller), context.get(ImageCollector)
     )

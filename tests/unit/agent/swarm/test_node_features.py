@@ -202,6 +202,23 @@ async def test_vital_loop_that_fails_at_the_start_leaves_the_daemon_to_show_the_
         assert (node.status.error, harness.failures) == ("tasks.db is damaged", [])
 
 
+async def test_error_while_the_node_stops_does_not_make_the_daemon_exit():
+    """`docker swarm leave` stops the node, also on a full disk."""
+
+    async def fail_to_close():
+        try:
+            await asyncio.Event().wait()
+        finally:
+            raise Internal("the disk is full")
+
+    harness = create_manager_node(lambda hooks: [*hooks, Hooks(vital_loop=fail_to_close)])
+    async with harness.running(ResumeSwarm()) as node:
+        await node.wait_ready()
+    await run_ready_tasks()
+
+    assert (node.status.error, harness.failures) == ("the disk is full", [])
+
+
 async def test_unexpected_error_in_the_managers_launch_keeps_its_raft_log():
     harness = create_manager_node()
     async with harness.running(ResumeSwarm()) as node:
