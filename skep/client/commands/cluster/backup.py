@@ -1,4 +1,4 @@
-"""`skep cluster backup` and `restore`, with a file. `cluster_repository.py` has the repository."""
+"""`skep cluster backup` and `restore`, with a file. `repository.py` has the repository."""
 
 from __future__ import annotations
 

@@ -27,7 +27,11 @@ from tests.fakes.access import build_rights
 from tests.fakes.node_api import POLICY
 
 ROOT = Path(engine.__file__).parent.parent
-ROUTES = sorted([*ROOT.glob("engine/routes/*.py"), *ROOT.glob("agent/routes/*.py")])
+_ROUTE_FILES = (
+    *("engine/routes/*.py", "agent/routes/*.py", "agent/**/routes.py", "agent/proxy/*.py"),
+    *("agent/metrics/*.py", "agent/volumes/cluster_volumes.py"),
+)
+ROUTES = sorted(path for pattern in _ROUTE_FILES for path in ROOT.glob(pattern))
 ALICE = build_rights(POLICY, "unix:alice")
 
 

@@ -211,7 +211,8 @@ def test_listing_imports_no_slow_module_and_no_other_command(
 
     assert modules & {*_SLOW_MODULES, *_NODE_MODULES} == set()
     assert {name for name in modules if ".commands." in name} == {
-        "skep.client.commands.gateway.status"
+        "skep.client.commands.gateway",
+        "skep.client.commands.gateway.status",
     }
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from agent.host.core.port_drops import PortFlow, find_dropped_flows
 
-RULES = json.loads((Path(__file__).parents[3] / "data/nft-rules.json").read_text())
+RULES = json.loads((Path(__file__).parents[4] / "data/nft-rules.json").read_text())
 DROP = "tcp dport 8080 drop"
 TARGET_DROP = "tcp dport 8000 drop"
 ORIGINAL_DROP = "meta l4proto tcp ct original proto-dst 8080 drop"

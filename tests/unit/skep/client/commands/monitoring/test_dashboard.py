@@ -34,7 +34,8 @@ def refuse(error: SkepError):
 @contextmanager
 def start(*arguments: str, default_port: int = 0) -> Iterator[subprocess.Popen[str]]:
     code = (
-        f"from skep.client.commands import dashboard; dashboard.DEFAULT_PORT = {default_port}\n"
+        f"from skep.client.commands.monitoring import dashboard\n"
+        f"dashboard.DEFAULT_PORT = {default_port}\n"
         "from skep.client.main import main; raise SystemExit(main())"
     )
     with subprocess.Popen(
