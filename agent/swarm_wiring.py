@@ -79,7 +79,7 @@ from skep.process.supervisor import LoopSupervisor
 from skep.registry.credentials import parse_credentials
 
 # Longer than the leader's, since all nodes of a cluster may retry the same call.
-_LOOP_BACKOFF = Backoff(initial_s=0.2, max_s=20.0)
+LOOP_BACKOFF = Backoff(initial_s=0.2, max_s=20.0)
 
 ROUTERS = (
     auth_routes.router,
@@ -150,7 +150,7 @@ def prepare(config: DaemonConfig, *, has_own_tls: bool) -> SwarmWiring:
         AccessReplica(),
         TrackerClient(),
         api_port,
-        LoopSupervisor(SystemClock(), SystemRandom().random, _LOOP_BACKOFF),
+        LoopSupervisor(SystemClock(), SystemRandom().random, LOOP_BACKOFF),
     )
 
 

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import random
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
+from manager.adapters import ManagerAdapters
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
 from manager.raft.node import RaftNode
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
+from manager.raft.transport.interface import RaftTransport
 from manager.reporting.history import History
 from manager.server.instrumented import InstrumentedStorage
 from manager.server.manager_client import ManagerClient
@@ -42,6 +42,7 @@ class ManagerCore:
 
     options: ManagerOptions
     node_id: str
+    adapters: ManagerAdapters
     clock: Clock
     supervisor: LoopSupervisor
     store: ReplicatedStore
@@ -61,35 +62,46 @@ def create_core(
     options: ManagerOptions,
     bootstrapped: BootstrapResult,
     credentials: Credentials,
-    clock: Clock,
+    adapters: ManagerAdapters,
     auto_unlock: AutoUnlock | None,
 ) -> ManagerCore:
-    """Create the store and the Raft node, with the real storage and transport."""
+    """Create the store and the Raft node."""
 
     def open_channel(address: str) -> Channel:
         is_self = address == options.advertise
         return tls.open_channel(local_address(options.listen) if is_self else address)
 
-    node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
+    node_id, raft_log, clock = bootstrapped.identity.node_id, bootstrapped.log, adapters.clock
     store = ReplicatedStore(
-        time.time_ns,
+        clock.now_ns,
         EntryLimits(max_fill_s=0.01, max_change_s=0.02),
         wakeups=BurstCoalescer(_WATCH_DELAY_S),
     )
     load = LoadMonitor(clock)
     metrics = PrometheusMetrics(lambda: (*collect_gauges(consensus, store), *load.collect_gauges()))
     client = ManagerClient(open_channel)
-    tls = TlsState(bootstrapped.identity, credentials, state, store, client.reset)
+    tls = TlsState(
+        bootstrapped.identity,
+        credentials,
+        state,
+        store,
+        client.reset,
+        adapters.prepare_channels,
+        clock,
+    )
     storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
-    consensus: RaftNode = _create_raft_node(raft_log, storage, store, options, open_channel, clock)
+    consensus: RaftNode = _create_raft_node(
+        raft_log, storage, store, options, open_channel, adapters
+    )
     status = RaftStatusView(
         node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else "", load.meter
     )
     return ManagerCore(
         options=options,
         node_id=node_id,
+        adapters=adapters,
         clock=clock,
-        supervisor=LoopSupervisor(clock),
+        supervisor=adapters.create_supervisor(clock),
         store=store,
         load=load,
         metrics=metrics,
@@ -109,23 +121,30 @@ def _create_raft_node(
     store: ReplicatedStore,
     options: ManagerOptions,
     open_channel: Callable[[str], Channel],
-    clock: Clock,
+    adapters: ManagerAdapters,
 ) -> RaftNode:
     create_transport = partial(
-        GrpcRaftTransport, raft_log.stored.raft_id, options.advertise, open_channel
+        GrpcRaftTransport,
+        raft_log.stored.raft_id,
+        options.advertise,
+        open_channel,
+        random=adapters.random.random,
     )
+    transport: RaftTransport = create_transport()
+    if adapters.has_threads:
+        transport = HeartbeatRepeater(
+            transport,
+            partial(create_transport, has_append_stream=False),
+            lambda: consensus.leader_id,
+            lambda: consensus.heartbeat_interval_s,
+        )
     consensus: RaftNode = RaftNode(
         local_member=raft_log.local_member,
         storage=storage,
         stored=raft_log.stored,
-        transport=HeartbeatRepeater(
-            create_transport(),
-            partial(create_transport, has_append_stream=False),
-            lambda: consensus.leader_id,
-            lambda: consensus.heartbeat_interval_s,
-        ),
+        transport=transport,
         machine=store,
-        clock=clock,
-        random_below=random.SystemRandom().randrange,
+        clock=adapters.clock,
+        random_below=adapters.random.randrange,
     )
     return consensus

@@ -48,7 +48,11 @@ def add_rpc_methods(
         "Relay": RelayService(
             env.node_id, consensus, status.leader, lambda id_: get_node_name(view(), id_)
         ),
-        "CA": CAService(env, consensus, GrpcLeaderCA(lambda: core.tls.credentials)),
+        "CA": CAService(
+            env,
+            consensus,
+            GrpcLeaderCA(lambda: core.tls.credentials, core.adapters.prepare_channels),
+        ),
     }
     for name, servicer in services.items():
         server.add_service(f"skep.v1.{name}", servicer)

@@ -12,6 +12,7 @@ from fastapi.middleware import Middleware
 from manager.access.feed import AccessFeed
 from manager.access.oidc.id_token_verifier import create_verifier
 from manager.access.source import ManagerAccess
+from manager.adapters import ManagerAdapters
 from manager.api_port.ports import ApiPorts
 from manager.app import AppEnv, create_manager_app
 from manager.autoscale.loop import AutoscaleLoop
@@ -20,7 +21,6 @@ from manager.ca.issuer import Issuer
 from manager.ca.local_issuer import LocalIssuer
 from manager.data.operations.loop import OperationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
-from manager.dispatcher.host_probe import is_host_up
 from manager.features import AllFeaturesEnv, start_term
 from manager.gateway.acme_client import AcmeClient
 from manager.health.core.reports import HealthReports
@@ -72,7 +72,7 @@ from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.recorder import DIRECTORY_NAME
 from skep.api.types.overview import Finding
-from skep.process.clock import Clock, SystemClock
+from skep.process.clock import Clock, read_datetime
 from skep.process.malloc import limit_malloc_arenas
 from skep.registry import config_file
 
@@ -93,8 +93,11 @@ async def run(
     access: if given, is used instead of enforcing the cluster's access policy.
     """
     limit_malloc_arenas()
-    clock = SystemClock()
-    state = StateDirectory(options.state_dir, Keys(options.state_dir, clock.now_s))
+    adapters = ManagerAdapters()
+    clock = adapters.clock
+    state = StateDirectory(
+        options.state_dir, Keys(options.state_dir, clock.now_s), adapters.log_files
+    )
     auto_unlock = _create_auto_unlock(options, state, clock)
     manager_access = ManagerAccess.create(
         options.audit_dir or options.state_dir / DIRECTORY_NAME, access
@@ -105,7 +108,7 @@ async def run(
             init_config,
             state=state,
             clock=clock,
-            open_manager=partial(_open_manager, state, clock, manager_access, auto_unlock),
+            open_manager=partial(open_manager, state, adapters, manager_access, auto_unlock),
             auto_unlock=auto_unlock,
             on_unlock_attempt=on_unlock_attempt if auto_unlock else lambda _: None,
             on_ready=on_ready,
@@ -132,19 +135,22 @@ def _create_auto_unlock(
     return AutoUnlock(state.directory, state.keys, cipher, clock)
 
 
-async def _open_manager(
+async def open_manager(
     state: StateDirectory,
-    clock: Clock,
+    adapters: ManagerAdapters,
     access: ManagerAccess,
     auto_unlock: AutoUnlock | None,
     options: ManagerOptions,
     init_config: InitConfig,
 ) -> ManagerComponents:
-    issuer = LocalIssuer()
-    bootstrapped = await bootstrap(state, options, init_config, issuer, clock)
+    """Create or open the state, and connect the components. Errors: those of `bootstrap`."""
+    issuer = LocalIssuer(partial(read_datetime, adapters.clock))
+    bootstrapped = await bootstrap(
+        state, options, init_config, issuer, adapters.prepare_channels, adapters.clock
+    )
     try:
         credentials = await state.credentials()
-        core = create_core(state, options, bootstrapped, credentials, clock, auto_unlock)
+        core = create_core(state, options, bootstrapped, credentials, adapters, auto_unlock)
         return _wire(core, state, bootstrapped, issuer, access, auto_unlock)
     except BaseException:
         await bootstrapped.log.storage.close()
@@ -208,6 +214,7 @@ def _wire(
         open_channel=open_channel,
         app=app,
         enforcer=access.enforcer,
+        serve_grpc=core.adapters.serve_grpc,
         add_rpc_methods=partial(
             add_rpc_methods, core=core, env=env, features=features, app=app, tunnels=tunnels
         ),
@@ -253,7 +260,7 @@ def _create_features_env(
         metrics_provider=HttpMetricsProvider(),
         connect_acme=AcmeClient,
         unreachable_managers=core.status.unreachable_managers,
-        is_host_up=is_host_up,
+        is_host_up=core.adapters.is_host_up,
         keep_verifier_ready=image_verifier.keep_ready,
         backups=AesGcmBackupCodec(),
         open_stream=tunnels.open,

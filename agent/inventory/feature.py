@@ -12,6 +12,11 @@ from agent.inventory import routes
 from agent.inventory.reporter import VolumeReporter
 
 
+def build_hooks(reporter: VolumeReporter) -> Hooks:
+    """Return the hooks that report the volumes in each session."""
+    return Hooks(session_loops=lambda link: {"volume inventory": partial(reporter.run, link)})
+
+
 def _create(context: NodeContext) -> Hooks:
     containers = context.engine.containers
     changed = containers.volumes.store.changed
@@ -19,7 +24,7 @@ def _create(context: NodeContext) -> Hooks:
     reporter = VolumeReporter(
         partial(list_volumes_with_writers, containers), changed, context.clock
     )
-    return Hooks(session_loops=lambda link: {"volume inventory": partial(reporter.run, link)})
+    return build_hooks(reporter)
 
 
 FEATURE: Final = NodeFeature(_create, routers=(routes.router,))

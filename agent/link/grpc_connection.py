@@ -37,7 +37,9 @@ class GrpcConnector:
         self,
         open_channel: Callable[[str, Credentials], AnyChannel] = open_session_channel,
         open_upload: Callable[[str, Credentials], AnyChannel] = open_upload_channel,
+        diagnose: Callable[[str, Credentials], Awaitable[SkepError | None]] = diagnose_handshake,
     ) -> None:
+        self._diagnose = diagnose
         self._open_channel = open_channel
         self._open_upload = open_upload
 
@@ -50,7 +52,7 @@ class GrpcConnector:
         return _GrpcConnection(
             self._open_channel(address, credentials),
             partial(self._open_upload, address, credentials),
-            partial(diagnose_handshake, address, credentials),
+            partial(self._diagnose, address, credentials),
         )
 
     async def check_port(self, address: str) -> None:

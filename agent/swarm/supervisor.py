@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(initial_s=0.1, max_s=30.0)
 # The back-off starts over after a manager has run for this long.
-_BACKOFF_RESET_NS = 10_000_000_000
+_BACKOFF_RESET_S = 10.0
 _REMOVED_MESSAGE = (
     "this node's manager was removed from the cluster; to start a new one, demote the node and "
     "promote it again (docker node demote, docker node promote), or leave the swarm (docker swarm "
@@ -86,13 +86,13 @@ class Supervisor:
         failures = 0
         while True:
             self._set_status(ManagerPhase.STARTING, self.status.error)
-            started_ns = self._clock.now_ns()
+            started_s = self._clock.now_s()
             was_ready, error = await self._run_once(arguments, first_ready)
             if first_ready is not None and first_ready.done() and first_ready.exception():
                 return
             if was_ready:
                 arguments = replace(arguments, init=b"", join=(), force_new_cluster=False)
-                if self._clock.now_ns() - started_ns > _BACKOFF_RESET_NS:
+                if self._clock.now_s() - started_s > _BACKOFF_RESET_S:
                     failures = 0
             failures += 1
             wait_s = _BACKOFF.delay_s(failures, self._random())

@@ -19,7 +19,7 @@ from manager.raft.node import RaftNode
 from manager.raft.proposals import Proposer
 from manager.raft.storage.interface import RaftStorage
 from manager.routing.local_call import serve_local
-from manager.server.listeners import serve_grpc
+from manager.server.listeners import ServeGrpc
 from manager.server.manager_client import ManagerClient
 from manager.server.membership_client import MembershipClient
 from manager.server.raft_status import RaftStatusView
@@ -88,6 +88,7 @@ class ManagerComponents:
     open_channel: Callable[[str], Channel]
     app: ASGIApp
     enforcer: PolicyEnforcer
+    serve_grpc: ServeGrpc
     add_rpc_methods: Callable[[RpcServer], None]
     start_term: Callable[[], Term]
     keep_history: Loop
@@ -119,7 +120,7 @@ class ManagerComponents:
                     group.create_task(self._exit_when_removed()),
                 ]
                 # Serve gRPC before joining, so that the leader can send this member the Raft log.
-                async with serve_grpc(
+                async with self.serve_grpc(
                     self.add_rpc_methods, self.options.listen, self.tls, self.load
                 ):
                     await wait_first(self._join_or_init_cluster(), stop.wait())

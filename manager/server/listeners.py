@@ -8,8 +8,9 @@ import os
 import resource
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from pathlib import Path
+from typing import TypeAlias
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -32,7 +33,11 @@ from skep.transport.server import RpcServer
 
 _SOCKET_MODE = 0o600
 _HTTP_GRACE_S = 1.0
-_RPC_GRACE_S = 0.5
+RPC_GRACE_S = 0.5
+
+ServeGrpc: TypeAlias = Callable[
+    [Callable[[RpcServer], None], str, TlsState, LoadMonitor], AbstractAsyncContextManager[None]
+]
 
 
 class SwitchableApp:
@@ -95,7 +100,7 @@ async def serve_grpc(
     resource.setrlimit(resource.RLIMIT_NOFILE, (file_limit, file_limit))
     async with AsyncExitStack() as stack:
         try:
-            await stack.enter_async_context(server.serve(address, _RPC_GRACE_S))
+            await stack.enter_async_context(server.serve(address, RPC_GRACE_S))
         except OSError as error:
             if error.errno in (errno.EADDRINUSE, errno.EADDRNOTAVAIL):
                 reason = "it is in use, or not of this machine"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -19,14 +19,13 @@ from protos.skep.v1.membership_pb2 import ListRequest
 from skep.api.access.principal import encode_principal
 from skep.api.errors import SkepError
 from skep.api.http.principals import build_author_header
+from skep.pki.manager_channel import OpenChannel
 from skep.transport.channel import Channel, NotConnected, Stub
 
 # A leader that takes longer than this to accept a connection will soon lose leadership anyway.
 _CONNECT_TIMEOUT_S = 2.0
 _STATUS_TIMEOUT_S = 2.0
 _HISTORY_TIMEOUT_S = 30.0
-
-OpenChannel = Callable[[str], Channel]
 
 
 class ManagerClient:

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 from manager.raft.members import RaftMember
 from manager.server.membership_rpc import from_wire
 from manager.state.core.migrate import SCHEMA
 from protos.skep.v1.membership_pb2 import JoinRequest, LeaveRequest, ListRequest
-from skep.transport.channel import Channel, Stub
+from skep.pki.manager_channel import OpenChannel
+from skep.transport.channel import Stub
 
 _TIMEOUT_S = 10.0
-
-OpenChannel = Callable[[str], Channel]
 
 
 class MembershipClient:

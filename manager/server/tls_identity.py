@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 import structlog
 
@@ -21,12 +22,14 @@ from manager.state.objects.node import Node
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.types.nodes import NodeRole
-from skep.pki.certificates import MANAGER_NAME, Identity, load_chain
+from skep.pki.certificates import Identity, load_chain
 from skep.pki.channels import Credentials
 from skep.pki.join import derive_join_ca
-from skep.pki.ssl_context import build_client_context, create_cluster_context, load_credentials
+from skep.pki.manager_channel import PrepareChannels
+from skep.pki.ssl_context import create_cluster_context, load_credentials
 from skep.pki.tokens import parse_join_token
 from skep.pki.trust import TrustStore
+from skep.process.clock import Clock, read_datetime
 from skep.transport.channel import Channel
 from skep.transport.listener import URGENT_PROTOCOL
 
@@ -80,7 +83,10 @@ class TlsState:
         state: StateDirectory,
         store: ReplicatedStore,
         on_change: Callable[[], Awaitable[None]],
+        prepare_channels: PrepareChannels,
+        clock: Clock,
     ) -> None:
+        self._prepare_channels = prepare_channels
         self._state = state
         self._store = store
         self._on_change = on_change
@@ -88,18 +94,28 @@ class TlsState:
         self._loaded_version = self._file_version()
         self._trust_inputs: tuple[list[bytes], list[str]] | None = None
         self._trust = self._build_trust()
-        self._client_context = build_client_context(credentials, [URGENT_PROTOCOL])
+        self._open_channel = prepare_channels(credentials, [URGENT_PROTOCOL])
         self.tls = ServerTLS(credentials, self._trust)
-        self.interceptor = AuthInterceptor(identity.cluster_id, StoreNodeLookup(store), self._trust)
+        self.interceptor = AuthInterceptor(
+            identity.cluster_id,
+            StoreNodeLookup(store),
+            self._trust,
+            now=partial(read_datetime, clock),
+        )
 
     def open_channel(self, address: str) -> Channel:
         """Return a channel to another manager, with the current certificate."""
-        return Channel(address, self._client_context, MANAGER_NAME)
+        return self._open_channel(address)
 
     @property
     def credentials(self) -> Credentials:
         """The current certificate and its key."""
         return self._credentials
+
+    @property
+    def trust(self) -> TrustStore:
+        """The issuers whose certificates a client may present."""
+        return self._trust
 
     async def run(self) -> None:
         """Reload the certificate and the trust store when they change, until cancelled."""
@@ -121,7 +137,7 @@ class TlsState:
                 log.warning("certificate.unreadable", reason=error.message)
                 return
             self._loaded_version = version
-            self._client_context = build_client_context(self._credentials, [URGENT_PROTOCOL])
+            self._open_channel = self._prepare_channels(self._credentials, [URGENT_PROTOCOL])
             log.info("certificate.taken_over")
         trust = self._build_trust()
         if is_renewed or trust is not self._trust:

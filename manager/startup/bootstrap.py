@@ -44,6 +44,7 @@ from skep.api.swarm_errors import SwarmLocked
 from skep.pki.certificates import CertificateRole, Identity, new_csr
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
+from skep.pki.manager_channel import PrepareChannels
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -65,6 +66,7 @@ async def bootstrap(
     options: ManagerOptions,
     init_config: InitConfig,
     issuer: Issuer,
+    prepare_channels: PrepareChannels,
     clock: Clock,
 ) -> BootstrapResult:
     """Create or open the manager's state, depending on the start mode in `options`.
@@ -80,7 +82,7 @@ async def bootstrap(
         unlock_key = None
         if not state.keys.is_open:
             credentials = await state.unencrypted_credentials()
-            unlock_key = await fetch_unlock_key(credentials, options.join, clock)
+            unlock_key = await fetch_unlock_key(credentials, options.join, prepare_channels, clock)
         return BootstrapResult(identity, await state.create_member(local_member, unlock_key))
     if not state.keys.is_open:
         raise SwarmLocked

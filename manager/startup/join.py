@@ -12,7 +12,7 @@ from manager.server.membership_client import MembershipClient
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
 from skep.api.errors import Expired, Unavailable
 from skep.pki.channels import Credentials
-from skep.pki.manager_channel import open_manager_channel
+from skep.pki.manager_channel import PrepareChannels, open_manager_channel
 from skep.pki.tokens import parse_unlock_key
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
@@ -28,7 +28,10 @@ _TIMEOUT_S = 3.0
 
 
 async def fetch_unlock_key(
-    credentials: Credentials, managers: Sequence[str], clock: Clock
+    credentials: Credentials,
+    managers: Sequence[str],
+    prepare_channels: PrepareChannels,
+    clock: Clock,
 ) -> bytes | None:
     """Return the cluster's unlock key; None if autolock is off.
 
@@ -37,7 +40,7 @@ async def fetch_unlock_key(
     """
 
     async def attempt(address: str) -> bytes | None:
-        async with open_manager_channel(address, credentials) as channel:
+        async with open_manager_channel(address, credentials, prepare_channels) as channel:
             response = await Stub(channel, "skep.v1.CA").GetUnlockKey(
                 GetUnlockKeyRequest(), timeout=_TIMEOUT_S
             )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import shutil
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,9 +13,8 @@ import structlog
 from manager.raft.bootstrap import bootstrap_cluster, bootstrap_from_snapshot, force_new_cluster
 from manager.raft.members import MemberAddress
 from manager.raft.storage.cipher import KeyringCipher
-from manager.raft.storage.interface import StoredLog
+from manager.raft.storage.interface import RaftLogFiles, RaftStorage, StoredLog
 from manager.raft.storage.keys import Keys
-from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, has_log, open_log
 from skep.api.errors import Conflict
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.certificates import Identity, load_certificate, parse_identity
@@ -34,7 +32,6 @@ HISTORY_DIRECTORY = "history"
 _UNFINISHED_MARKER = "cluster.unfinished"
 # An operator creates this file to force a new cluster on a standalone manager.
 _FORCE_MARKER = "force-new-cluster"
-_RAFT_ID_LIMIT = 1 << 63
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +49,7 @@ class OpenedRaftLog:
     `is_joining` is true if the member has not joined a cluster yet.
     """
 
-    storage: SqliteRaftStorage
+    storage: RaftStorage
     stored: StoredLog
     local_member: MemberAddress
     is_joining: bool = False
@@ -61,7 +58,8 @@ class OpenedRaftLog:
 class StateDirectory:
     """A manager's files in one directory. Most methods need `keys` to be decrypted first."""
 
-    def __init__(self, directory: Path, keys: Keys) -> None:
+    def __init__(self, directory: Path, keys: Keys, log_files: RaftLogFiles) -> None:
+        self._log_files = log_files
         self.directory = directory
         self.keys = keys
         self.certificates = CertificateFiles(directory)
@@ -179,12 +177,12 @@ class StateDirectory:
         self, local_member: MemberAddress, unlock_key: bytes | None
     ) -> OpenedRaftLog:
         """Create keys and an empty log for a joining manager, unless they exist."""
-        if not await has_log(self._raft_path):
+        if not await self._log_files.exists(self._raft_path):
             with suppress(FileExistsError):
                 await finish_in_thread(self.keys.create, unlock_key)
             storage, stored = await self._create_log()
         else:
-            storage, stored = await open_log(self._raft_path, self.cipher)
+            storage, stored = await self._log_files.open(self._raft_path, self.cipher)
         return OpenedRaftLog(storage, stored, local_member, is_joining=stored.is_empty)
 
     async def open(self, local_member: MemberAddress, *, force: bool = False) -> OpenedRaftLog:
@@ -193,26 +191,27 @@ class StateDirectory:
         force:   remove all other members first, as `--force-new-cluster` does.
         Errors:  LogDamaged.
         """
-        storage, stored = await open_log(self._raft_path, self.cipher)
+        storage, stored = await self._log_files.open(self._raft_path, self.cipher)
         if force:
             try:
                 await force_new_cluster(storage, stored, local_member)
             finally:
                 await storage.close()
             await asyncio.to_thread(self.remove_force_marker)
-            storage, stored = await open_log(self._raft_path, self.cipher)
+            storage, stored = await self._log_files.open(self._raft_path, self.cipher)
         return OpenedRaftLog(storage, stored, local_member, is_joining=stored.is_empty)
 
     @property
     def _raft_path(self) -> Path:
         return self.directory / RAFT_FILE
 
-    async def _create_log(self) -> tuple[SqliteRaftStorage, StoredLog]:
-        await create_log(
-            self._raft_path, self.cipher, random.SystemRandom().randrange(1, _RAFT_ID_LIMIT)
-        )
-        return await open_log(self._raft_path, self.cipher)
+    async def _create_log(self) -> tuple[RaftStorage, StoredLog]:
+        await self._log_files.create(self._raft_path, self.cipher)
+        return await self._log_files.open(self._raft_path, self.cipher)
 
     async def _check_unused(self) -> None:
-        if await has_log(self._raft_path) or self.directory.joinpath(KEY_FILE).exists():
+        if (
+            await self._log_files.exists(self._raft_path)
+            or self.directory.joinpath(KEY_FILE).exists()
+        ):
             raise Conflict(f"{self.directory} holds the state of a manager already")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from datetime import UTC, datetime
 from typing import Protocol
 
 
@@ -34,3 +35,8 @@ class SystemClock:
     async def sleep(self, seconds: float) -> None:
         """Sleep for this long; return immediately if it is not positive."""
         await asyncio.sleep(max(seconds, 0))
+
+
+def read_datetime(clock: Clock) -> datetime:
+    """Return a clock's wall time in UTC."""
+    return datetime.fromtimestamp(clock.now_ns() / 1e9, UTC)

@@ -34,11 +34,11 @@ class TimeSlice:
     """
 
     def __init__(
-        self, length_s: float = _SLICE_DURATION_S, now_s: Callable[[], float] = time.monotonic
+        self, length_s: float = _SLICE_DURATION_S, now_s: Callable[[], float] | None = None
     ) -> None:
         self._length_s = length_s
-        self._now_s = now_s
-        self._end_s = now_s() + length_s
+        self._now_s = now_s or time.monotonic
+        self._end_s = self._now_s() + length_s
 
     def is_over(self) -> bool:
         """Return whether the work should stop, and continue in a later iteration of the loop."""

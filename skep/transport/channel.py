@@ -138,12 +138,15 @@ class Channel:
         if self._attempt is not None and self._attempt.cancel():
             await asyncio.wait([self._attempt])
 
+    async def open_socket(self) -> ssl.SSLSocket:
+        """Connect, and perform the TLS handshake. Errors: OSError."""
+        return await dial(self.address, self._context, self.server_name)
+
     async def _try_to_connect(self) -> str | None:
         """Connect and wait for the server's SETTINGS frame. Return the failure reason, or None."""
         try:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
-                tls_socket = await dial(self.address, self._context, self.server_name)
-                connection = _ClientConnection(tls_socket, self)
+                connection = _ClientConnection(await self.open_socket(), self)
                 self.connections.append(connection)
                 return await connection.wait_accepted()
         except TimeoutError:

@@ -72,7 +72,7 @@ class RpcServer:
         self.authorize = authorize
         # By path: the method, its handler, and whether the handler needs a task.
         self.handlers: dict[str, tuple[RpcMethod, Handler, bool]] = {}
-        self.connections: set[ServerConnection] = set()
+        self.connections: dict[ServerConnection, None] = {}  # an ordered set
         self._get_context = get_context
         self._on_handshake_wait = on_handshake_wait
         self._tasks: set[asyncio.Task[None]] = set()
@@ -98,7 +98,7 @@ class RpcServer:
         listener = TlsListener(
             sockets,
             self._get_context,
-            self._accept,
+            self.accept,
             self.connections.__len__,
             self._on_handshake_wait,
         )
@@ -106,7 +106,7 @@ class RpcServer:
             yield sockets[0].getsockname()[1]
         finally:
             listener.close()
-            await self._stop(grace_s)
+            await self.stop(grace_s)
 
     def supervise(self, task: asyncio.Task[None]) -> None:
         """Track a call's task until it is done, so that shutdown can wait for it."""
@@ -118,10 +118,12 @@ class RpcServer:
         if not self._tasks:
             self._idle.notify()
 
-    def _accept(self, tls_socket: ssl.SSLSocket) -> None:
-        self.connections.add(ServerConnection(tls_socket, self))
+    def accept(self, tls_socket: ssl.SSLSocket) -> None:
+        """Serve a connection whose handshake is complete."""
+        self.connections[ServerConnection(tls_socket, self)] = None
 
-    async def _stop(self, grace_s: float) -> None:
+    async def stop(self, grace_s: float) -> None:
+        """Close all connections, once their calls have ended or `grace_s` has passed."""
         try:
             for connection in self.connections:
                 connection.http2.go_away()
@@ -186,7 +188,7 @@ class ServerConnection(Connection["ServerCall"]):
     def on_closed(self, reason: str) -> None:
         """Remove the connection from the server."""
         log.debug("rpc.connection_closed", peer=self.peer_host, reason=reason)
-        self.server.connections.discard(self)
+        self.server.connections.pop(self, None)
 
     def _accept_call(self) -> ServerCall:
         return ServerCall(self)

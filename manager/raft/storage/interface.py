@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Protocol
 
 from manager.raft.core.messages import Entry, EntryId, HardState, SnapshotMeta
+from manager.raft.storage.cipher import Cipher
 from skep.api.errors import Internal
 
 
@@ -113,4 +115,20 @@ class RaftStorage(Protocol):
 
     async def close(self) -> None:
         """Finish pending writes and close the log. Idempotent."""
+        ...
+
+
+class RaftLogFiles(Protocol):
+    """Creates and opens the files of Raft logs."""
+
+    async def create(self, path: Path, cipher: Cipher) -> None:
+        """Create an empty log with a new Raft id. Errors: LogDamaged if it exists, LogFailed."""
+        ...
+
+    async def exists(self, path: Path) -> bool:
+        """Return whether a log exists, even if it is damaged."""
+        ...
+
+    async def open(self, path: Path, cipher: Cipher) -> tuple[RaftStorage, StoredLog]:
+        """Open a log, and return its content. Errors: LogDamaged, also if it is missing."""
         ...

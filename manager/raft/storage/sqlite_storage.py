@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
+from random import SystemRandom
 from threading import Thread
 from typing import TypeVar
 
@@ -40,6 +41,8 @@ _T = TypeVar("_T")
 _COMPACT_BATCH_SIZE = 128
 _RESEAL_BATCH_SIZE = 128
 _DELETE_BATCH_SIZE = 4
+
+_RAFT_ID_LIMIT = 1 << 63
 
 
 class SerialExecutor:
@@ -239,3 +242,14 @@ async def open_log(path: Path, cipher: Cipher) -> tuple[SqliteRaftStorage, Store
         await asyncio.to_thread(executor.close)
         raise
     return SqliteRaftStorage(path, file, executor, stored.snapshot.handle), stored
+
+
+class SqliteLogFiles:
+    """Implements `RaftLogFiles`."""
+
+    async def create(self, path: Path, cipher: Cipher) -> None:
+        """Create an empty log with a random Raft id."""
+        await create_log(path, cipher, SystemRandom().randrange(1, _RAFT_ID_LIMIT))
+
+    exists = staticmethod(has_log)
+    open = staticmethod(open_log)

@@ -9,9 +9,9 @@ streams from the same member, so this also works in a mixed-version cluster.
 from __future__ import annotations
 
 import asyncio
-import random
 import time
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
+from random import SystemRandom
 
 import structlog
 
@@ -33,13 +33,13 @@ from manager.raft.transport.stream import (
 from manager.raft.transport.wire import to_wire
 from protos.skep.v1.raft_pb2 import Greeting, SnapshotChunk
 from skep.api.errors import SkepError
-from skep.process.backoff import Backoff
+from skep.pki.manager_channel import OpenChannel
+from skep.process.backoff import Backoff, RandomSource
 from skep.process.tasks import wait_first
 from skep.transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 
-OpenChannel = Callable[[str], Channel]
 
 _BACKOFF = Backoff(initial_s=0.05, max_s=1.0)
 _STABLE_AFTER_S = 2.0
@@ -84,7 +84,9 @@ class GrpcRaftTransport:
         open_channel: OpenChannel,
         *,
         has_append_stream: bool = True,
+        random: RandomSource = SystemRandom().random,  # noqa: B008 - it has no state
     ) -> None:
+        self._random = random
         self._has_append_stream = has_append_stream
         self._raft_id = raft_id
         self._address = address
@@ -207,7 +209,7 @@ class GrpcRaftTransport:
             finally:
                 for channel in peer.channels:
                     await channel.close()
-            await asyncio.sleep(_BACKOFF.delay_s(failures, random.random()))  # noqa: S311 - only jitter
+            await asyncio.sleep(_BACKOFF.delay_s(failures, self._random()))
 
     def _on_stream_lost(self, peer: _Peer, error: Exception) -> None:
         for outbox in peer.outboxes:
