@@ -39,8 +39,8 @@ class NodeLookup(Protocol):
         """Whether the node was removed from the cluster, so that its certificate is revoked."""
         ...
 
-    def is_worker(self, node_id: str) -> bool:
-        """Whether the node is known to be a worker, whatever its certificate says."""
+    def is_demoted(self, node_id: str, valid_from: datetime) -> bool:
+        """Whether the node has become a worker since it got a manager's certificate."""
         ...
 
 
@@ -87,7 +87,8 @@ class AuthInterceptor:
             raise BadCertificate("the certificate is of another cluster")
         if self._nodes.is_removed(identity.node_id):
             raise NodeRemoved(identity.node_id)
-        if identity.role is CertificateRole.MANAGER and self._nodes.is_worker(identity.node_id):
+        is_manager = identity.role is CertificateRole.MANAGER
+        if is_manager and self._nodes.is_demoted(identity.node_id, peer.valid_from):
             return Identity(identity.node_id, CertificateRole.WORKER, identity.cluster_id)
         return identity
 

@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 
 import structlog
@@ -22,7 +23,7 @@ from manager.state.objects.node import Node
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.types.nodes import NodeRole
-from skep.pki.certificates import Identity, load_chain
+from skep.pki.certificates import Identity, load_certificate, load_chain
 from skep.pki.channels import Credentials
 from skep.pki.join import derive_join_ca
 from skep.pki.manager_channel import PrepareChannels
@@ -182,7 +183,14 @@ class StoreNodeLookup:
         clusters = self._store.view().clusters.scan()
         return any(node_id in cluster.removed_nodes for cluster in clusters)
 
-    def is_worker(self, node_id: str) -> bool:
-        """Whether the node is known to be a worker."""
+    def is_demoted(self, node_id: str, valid_from: datetime) -> bool:
+        """Whether the node is a worker, and the store knows of a certificate at least this new.
+
+        A newer certificate shows that this manager has missed a promotion. It must accept the node,
+        which may be the leader, and so its only source of that change.
+        """
         node: Node | None = self._store.view().nodes.get(node_id)
-        return node is not None and node.role is NodeRole.WORKER
+        if node is None or node.role is not NodeRole.WORKER:
+            return False
+        last = node.certificate.certificate
+        return not last or valid_from <= load_certificate(last).not_valid_before_utc

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 
 from cryptography import x509
 from msgspec import Struct
@@ -66,9 +66,10 @@ class TrustStore:
 
 
 class AuthenticatedPeer(Struct, frozen=True):
-    """A peer's identity, and the expiry of its certificate."""
+    """A peer's identity, and the validity period of its certificate."""
 
     identity: Identity
+    valid_from: datetime
     expires: datetime
 
     def is_expired(self, now: datetime) -> bool:
@@ -95,4 +96,6 @@ def authenticate_peer(
             identity = parse_identity(certificate)
         case _:
             identity = trust_store.identify(certificate, chain)
-    return AuthenticatedPeer(identity, certificate.not_valid_after_utc.astimezone(UTC))
+    return AuthenticatedPeer(
+        identity, certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    )

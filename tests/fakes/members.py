@@ -16,6 +16,6 @@ class FakeNodeLookup:
         """Return whether the test removed the node."""
         return node_id in self.removed
 
-    def is_worker(self, node_id: str) -> bool:
+    def is_demoted(self, node_id: str, valid_from: object) -> bool:
         """Return whether the test made the node a worker."""
         return node_id in self.workers

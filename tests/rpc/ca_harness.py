@@ -23,14 +23,13 @@ from manager.ca.leader_client import GrpcLeaderCA
 from manager.ca.rotate_ca import RootRotationLoop
 from manager.ca.rpc import CAService
 from manager.server.rpc_auth import AuthInterceptor
-from manager.server.tls_identity import ServerTLS
+from manager.server.tls_identity import ServerTLS, StoreNodeLookup
 from manager.state.core.tables import CLUSTERS, NODES
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import IssuanceState, Node
 from manager.swarm.update import RotationFlags, update_swarm
-from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import CAConfig
 from skep.pki.certificates import CertificateRole, Identity, load_certificate, new_csr
 from skep.pki.channels import Credentials
@@ -70,10 +69,9 @@ class CaCluster:
         """Return whether a node was removed."""
         return node_id in self.record.removed_nodes
 
-    def is_worker(self, node_id: str) -> bool:
-        """Return whether a node is a worker."""
-        node = self.env.store.view().nodes.get(node_id)
-        return node is not None and node.role is NodeRole.WORKER
+    def is_demoted(self, node_id: str, valid_from) -> bool:
+        """Return whether a node has become a worker."""
+        return StoreNodeLookup(self.env.store).is_demoted(node_id, valid_from)
 
     def trust(self) -> TrustStore:
         """Return the roots and join CAs that managers currently trust."""

@@ -33,7 +33,7 @@ class Nodes:
     def is_removed(self, node_id: str) -> bool:
         return node_id == "removed"
 
-    def is_worker(self, node_id: str) -> bool:
+    def is_demoted(self, node_id: str, valid_from: object) -> bool:
         return False
 
 
