@@ -137,7 +137,11 @@ docs: site-tools ## build the manual as a site with search; open build/site/inde
 protos: environment ## generate the protobuf message classes
 	packaging/protos.sh
 
-sim: environment ## consensus under seeded faults; SEEDS=1000 FIRST=1
+.PHONY: sim-raft
+sim: environment ## a whole cluster under seeded faults; SEEDS=1000 FIRST=1 ARGS=--help
+	$(BIN)/python -m tests.sim.cluster --seeds $(or $(SEEDS),1000) --first $(or $(FIRST),1) $(ARGS)
+
+sim-raft: environment ## consensus alone under seeded faults; SEEDS=1000 FIRST=1
 	$(BIN)/python -m tests.sim --seeds $(or $(SEEDS),1000) --first $(or $(FIRST),1)
 
 .PHONY: fuzz

@@ -23,7 +23,7 @@ class WriteRetrier:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._failed: set[Write] = set()
+        self._failed: dict[Write, None] = {}  # an ordered set
         self._scheduled = Notifier()
 
     async def attempt(self, write: Write) -> None:
@@ -33,7 +33,7 @@ class WriteRetrier:
 
     def schedule(self, write: Write) -> None:
         """Repeat a write that has failed."""
-        self._failed.add(write)
+        self._failed[write] = None
         self._scheduled.notify()
 
     async def run(self) -> Never:
@@ -41,6 +41,6 @@ class WriteRetrier:
         while True:
             await self._scheduled.wait_for(lambda: bool(self._failed))
             await self._clock.sleep(_RETRY_S)
-            writes, self._failed = self._failed, set()
+            writes, self._failed = self._failed, {}
             for write in writes:
                 await self.attempt(write)

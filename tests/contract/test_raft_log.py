@@ -9,6 +9,7 @@ import sqlite3
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -17,12 +18,19 @@ from manager.raft.storage.cipher import DecryptionFailed
 from manager.raft.storage.interface import (
     LogDamaged,
     LogFailed,
+    RaftLogFiles,
     StoredLog,
     StoredSnapshot,
     WriteBatch,
 )
-from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, open_log
+from manager.raft.storage.sqlite_storage import (
+    SqliteLogFiles,
+    SqliteRaftStorage,
+    create_log,
+    open_log,
+)
 from tests.fakes.cipher import OneKeyCipher
+from tests.sim.cluster.disk import Disk, SimulatedLogFiles
 
 RAFT_ID = 2**64 - 17
 CONF = ConfState(voters=(1, RAFT_ID))
@@ -79,42 +87,72 @@ async def test_new_log_is_empty_and_knows_its_member(path: Path) -> None:
     assert stored.is_empty
 
 
-async def test_entries_and_hard_state_are_read_back(path: Path) -> None:
+class LogFile:
+    """A log at a path, of any implementation."""
+
+    def __init__(self, files: RaftLogFiles, path: Path) -> None:
+        self._files, self._path = files, path
+
+    @asynccontextmanager
+    async def open(self):
+        log, stored = await self._files.open(self._path, OneKeyCipher())
+        try:
+            yield log, stored
+        finally:
+            await log.close()
+
+    async def load(self) -> StoredLog:
+        async with self.open() as (_, stored):
+            return stored
+
+
+@pytest.fixture(params=["real", "simulated"])
+async def log_file(request, tmp_path: Path) -> LogFile:
+    """Return an empty log on disk, or that of the simulation."""
+    files = SqliteLogFiles() if request.param == "real" else SimulatedLogFiles(Disk(Random(1)))
+    path = tmp_path / "raft.db"
+    assert not await files.exists(path)
+    await files.create(path, OneKeyCipher())
+    assert await files.exists(path)
+    return LogFile(files, path)
+
+
+async def test_entries_and_hard_state_are_read_back(log_file) -> None:
     change = Entry(term=2, index=3, kind=EntryKind.CONF_CHANGE, data=b"change", key=b"the key")
-    async with open_storage(path) as (log, _):
+    async with log_file.open() as (log, _):
         await log.write(WriteBatch(entries(1, 2), HardState(term=2, vote=RAFT_ID, commit=1)))
         await log.write(WriteBatch([change]))
 
-    stored = await load_log(path)
+    stored = await log_file.load()
 
     assert [*entries(1, 2), change] == stored.entries
     assert stored.hard_state == HardState(term=2, vote=RAFT_ID, commit=1)
 
 
-async def test_conflicting_entries_replace_the_log_suffix(path: Path) -> None:
-    async with open_storage(path) as (log, _):
+async def test_conflicting_entries_replace_the_log_suffix(log_file) -> None:
+    async with log_file.open() as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         await log.write(WriteBatch(entries(4, 5, term=2), HardState(term=2)))
 
-    assert [*entries(1, 3), *entries(4, 5, term=2)] == (await load_log(path)).entries
+    assert [*entries(1, 3), *entries(4, 5, term=2)] == (await log_file.load()).entries
 
 
-async def test_snapshot_then_compaction_keeps_the_tail(path: Path) -> None:
-    async with open_storage(path) as (log, _):
+async def test_snapshot_then_compaction_keeps_the_tail(log_file) -> None:
+    async with log_file.open() as (log, _):
         await log.write(WriteBatch(entries(1, 2000), HardState(term=1, commit=2000)))
         snapshot = await take_snapshot(log, 1900, [b"one", b"two"])
         await log.compact(EntryId(index=1500, term=1))
 
-    async with open_storage(path) as (log, stored):
+    async with log_file.open() as (log, stored):
         assert stored.start == EntryId(index=1500, term=1)
         assert entries(1501, 2000) == stored.entries
         assert snapshot == stored.snapshot
         assert [await log.read_chunk(snapshot.handle, n) for n in range(2)] == [b"one", b"two"]
 
 
-async def test_received_snapshot_replaces_the_log(path: Path) -> None:
+async def test_received_snapshot_replaces_the_log(log_file) -> None:
     meta = SnapshotMeta(index=50, term=3, conf=CONF)
-    async with open_storage(path) as (log, _):
+    async with log_file.open() as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         handle = await log.stage_snapshot()
         await log.write_chunk(handle, 0, b"state")
@@ -122,16 +160,16 @@ async def test_received_snapshot_replaces_the_log(path: Path) -> None:
         after = Entry(term=3, index=51, data=b"after")
         await log.write(WriteBatch([after], HardState(term=3, commit=50), snapshot))
 
-    stored = await load_log(path)
+    stored = await log_file.load()
 
     assert stored.start == EntryId(index=50, term=3)
     assert stored.entries == [after]
     assert snapshot == stored.snapshot
 
 
-async def test_older_chunks_can_be_read_until_dropped(path: Path) -> None:
+async def test_older_chunks_can_be_read_until_dropped(log_file) -> None:
     """A snapshot that is being sent to a slow follower outlives the next snapshot."""
-    async with open_storage(path) as (log, _):
+    async with log_file.open() as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         old = await take_snapshot(log, 3, [b"x"] * 10)
         await take_snapshot(log, 6, [b"y"])
@@ -143,13 +181,13 @@ async def test_older_chunks_can_be_read_until_dropped(path: Path) -> None:
             await log.read_chunk(old.handle, 9)
 
 
-async def test_chunks_of_an_unfinished_snapshot_are_gone_after_a_restart(path: Path) -> None:
-    async with open_storage(path) as (log, _):
+async def test_chunks_of_an_unfinished_snapshot_are_gone_after_a_restart(log_file) -> None:
+    async with log_file.open() as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         handle = await log.stage_snapshot()
         await log.write_chunk(handle, 0, b"half")
 
-    async with open_storage(path) as (log, stored):
+    async with log_file.open() as (log, stored):
         assert stored.snapshot.chunk_count == 0
         with pytest.raises(LookupError):
             await log.read_chunk(handle, 0)

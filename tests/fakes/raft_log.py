@@ -39,7 +39,7 @@ class FakeLog:
         )
 
     async def write(self, batch: WriteBatch) -> None:
-        await self._wait_for_disk()
+        await self.wait_for_disk()
         self.batches.append(batch)
         if batch.snapshot is not None:
             self.snapshot = batch.snapshot
@@ -55,28 +55,28 @@ class FakeLog:
         return self._handles
 
     async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
-        await self._wait_for_disk()
+        await self.wait_for_disk()
         self.chunks[handle, number] = chunk
 
     async def delete_chunks(self, handle: int) -> None:
-        await self._wait_for_disk()
+        await self.wait_for_disk()
         self.chunks = {key: chunk for key, chunk in self.chunks.items() if key[0] != handle}
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        await self._wait_for_disk()
+        await self.wait_for_disk()
         if snapshot.meta.index < self.start.index:
             return False
         self.snapshot = snapshot
         return True
 
     async def compact(self, start: EntryId) -> None:
-        await self._wait_for_disk()
+        await self.wait_for_disk()
         if start.index > self.start.index:
             del self.entries[: start.index - self.start.index]
             self.start = start
 
     async def reseal(self) -> None:
-        await self._wait_for_disk()
+        await self.wait_for_disk()
 
     async def read_chunk(self, handle: int, number: int) -> bytes:
         if (handle, number) not in self.chunks:
@@ -86,7 +86,8 @@ class FakeLog:
     async def close(self) -> None:
         pass
 
-    async def _wait_for_disk(self) -> None:
+    async def wait_for_disk(self) -> None:
+        """Wait for a write's turn. Errors: LogFailed."""
         await asyncio.sleep(0)
         await self._open.wait()
         if self.fails:

@@ -10,7 +10,7 @@ from tests.sim.mutations import MUTATIONS, Mutation
 from tests.sim.schedule.cluster import Cluster
 from tests.sim.schedule.plan import harsh_plan_for_seed, plan_for_seed
 
-# The number of seeds in the test suite; `make sim SEEDS=...` runs any number.
+# The number of seeds in the test suite; `make sim-raft SEEDS=...` runs any number.
 SEEDS = int(os.environ.get("SKEP_SIM_SEEDS", "200"))
 _SEEDS_PER_TEST = 25
 # A mutation shows only under certain faults; all of them show well before this many seeds.
@@ -30,7 +30,7 @@ def test_invariants_hold_in_random_schedules(first: int) -> None:
         try:
             Cluster(seed, plan_for_seed(seed)).run()
         except Exception as error:
-            error.add_note(f"make sim FIRST={seed} SEEDS=1")
+            error.add_note(f"make sim-raft FIRST={seed} SEEDS=1")
             raise
 
 

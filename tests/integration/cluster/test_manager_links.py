@@ -56,38 +56,6 @@ def test_large_write_on_a_slow_link_keeps_the_leader(swarm: Cluster) -> None:
     assert read_term(leader) == term
 
 
-def test_follower_that_is_cut_off_does_not_depose_the_leader(swarm: Cluster) -> None:
-    leader, follower = split_leader(swarm)
-    term, campaigns = read_term(leader), follower.log.read_text().count("candidate")
-
-    leader.network.cut(leader.number, to=[follower.number])
-    try:
-        wait_until(lambda: follower.log.read_text().count("candidate") > campaigns, "a campaign")
-        write_with_retry(leader)
-    finally:
-        leader.network.heal()
-
-    wait_for_managers(follower, MANAGERS)
-    assert read_term(follower) == term
-
-
-def test_frequent_elections_are_a_finding(swarm: Cluster) -> None:
-    for _ in range(3):
-        leader, follower = split_leader(swarm)
-        term = read_term(follower)
-        leader.network.partition(leader.number)
-        try:
-            wait_until(
-                lambda f=follower, t=term: read_term(f) > t, "an election", ELECTION_TIMEOUT_S
-            )
-        finally:
-            leader.network.heal()
-        for host in swarm:
-            wait_for_managers(host, MANAGERS)
-
-    wait_until(lambda: "frequent-elections" in read_findings(follower), "the finding")
-
-
 def test_election_tick_keeps_the_leader_through_an_outage_also_after_a_restart(
     swarm: Cluster,
 ) -> None:

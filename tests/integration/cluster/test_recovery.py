@@ -17,7 +17,6 @@ from tests.integration.cluster.swarm import (
     init_swarm,
     is_leaderless,
     join,
-    leader_of,
     nodes,
     output_or_error,
     wait_for_managers,
@@ -93,23 +92,6 @@ def test_locked_managers_start_only_with_the_unlock_key() -> None:
         wait_for_managers(first, 2)
         assert "kept" in configs(second)
         assert "swarm is not locked" in unlock(first, key)
-
-
-def test_five_managers_tolerate_two_failures_and_report_lost_quorum_at_three() -> None:
-    with new_swarm(5, managers=5) as hosts:
-        leader = leader_of(hosts)
-        others = [host for host in hosts if host is not leader]
-        leader.crash()
-        others[0].crash()
-
-        written = write_with_retry(others[1])
-
-        assert written in configs(others[2])
-        others[1].crash()
-        wait_until(lambda: is_leaderless(others[2]), "the loss of quorum", 30)
-        start_all([leader, others[0], others[1]])
-        wait_for_managers(others[2], 5)
-        assert written in configs(leader)
 
 
 def test_backup_restores_the_cluster_on_another_machine() -> None:

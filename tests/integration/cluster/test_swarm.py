@@ -317,25 +317,6 @@ def test_lost_quorum_is_reported_and_recovers(swarm: Cluster) -> None:
     wait_for_managers(survivor, 3)
 
 
-def test_partitioned_leader_is_replaced_by_the_majority(swarm: Cluster) -> None:
-    """The minority refuses to serve reads that may be stale."""
-    managers = swarm[:3]
-    leader = leader_of(managers)
-    others = [host for host in managers if host is not leader]
-
-    leader.network.partition(leader.number)
-    try:
-        wait_until(lambda: is_leaderless(leader), "the minority to know it", 30)
-        assert leader_of(others) in others
-        wait_for_node_state(others[0], leader, "Down")
-    finally:
-        leader.network.heal()
-
-    wait_for_managers(leader, 3)
-    for host in swarm:  # the worker is down too, if it kept waiting for the old leader
-        wait_for_node_state(others[0], host, "Ready")
-
-
 def test_cluster_status_lists_members_leader_and_quorum(swarm: Cluster) -> None:
     status = json.loads(swarm[1].skep("cluster", "status", "--json"))
 

@@ -1,0 +1,85 @@
+"""`python -m tests.sim.cluster`: run a whole cluster under seeded faults."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import os
+import sys
+import time
+import traceback
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from typing import NamedTuple
+
+from tests.sim.cluster.oracle import DEFAULT_RULES, KNOWN_FAULTS, Rule
+from tests.sim.cluster.schedule import DURATION_S, Schedule
+from tests.sim.cluster.world import World
+
+
+class Outcome(NamedTuple):
+    """The result of one seed. `failure` is "" if it has passed."""
+
+    summary: str
+    failure: str
+    simulated_s: float
+    cpu_s: float
+
+
+def run_seed(options: argparse.Namespace, seed: int) -> Outcome:
+    """Run one seed."""
+    world, failure, started_s = World(seed), "", time.process_time()
+    rules = DEFAULT_RULES | {Rule[name] for name in options.check}
+    try:
+        world.run(lambda _: Schedule(world, options.duration, rules, options.rest).run())
+    except Exception as error:
+        failure = "".join(traceback.format_exception(error, limit=-6))
+    steps = world.trace.steps
+    summary = f"seed {seed}: {len(steps)} steps, trace {world.trace.compute_digest()}"
+    if options.trace:
+        summary = "\n".join((*map(str, steps), summary))
+    gc.collect()
+    return Outcome(summary, failure, steps[-1].time_s, time.process_time() - started_s)
+
+
+def _parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="tests.sim.cluster", description=__doc__)
+    add = parser.add_argument
+    add("--seeds", type=int, default=1000, help="number of seeds")
+    add("--first", type=int, default=1, help="first seed")
+    add("--duration", type=float, default=DURATION_S, help="simulated seconds of each, at least")
+    add("--rest", type=float, default=0, help="simulated seconds between two episodes")
+    add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
+    known = sorted(rule.name for rule in KNOWN_FAULTS)
+    add("--check", action="append", default=[], choices=known, help="also check a broken rule")
+    add("--trace", action="store_true", help="print all steps")
+    add("--keep-going", action="store_true", help="do not stop at the first failure")
+    return parser.parse_args()
+
+
+def main() -> int:
+    """Run the requested seeds; return 1 if one fails."""
+    if os.environ.get("PYTHONHASHSEED") != "0":  # it decides the order of sets of strings
+        os.execve(sys.executable, sys.orig_argv, os.environ | {"PYTHONHASHSEED": "0"})
+    options, outcomes = _parse_options(), []
+    gc.freeze()
+    with ProcessPoolExecutor(options.jobs) as pool:
+        seeds = range(options.first, options.first + options.seeds)
+        for outcome in pool.map(partial(run_seed, options), seeds):
+            outcomes.append(outcome)
+            verdict = f"FAILED\n{outcome.failure}" if outcome.failure else "passed"
+            print(f"{outcome.summary}: {verdict}", flush=True)  # noqa: T201 - the command's output
+            if outcome.failure and not options.keep_going:
+                pool.shutdown(cancel_futures=True)
+                break
+    hours = sum(outcome.simulated_s for outcome in outcomes) / 3600
+    failures = sum(bool(outcome.failure) for outcome in outcomes)
+    print(  # noqa: T201
+        f"{failures} of {len(outcomes)} seeds failed in {hours:.1f} simulated hours, each of which "
+        f"took {sum(outcome.cpu_s for outcome in outcomes) / hours:.1f} s of CPU time"
+    )
+    return int(failures > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

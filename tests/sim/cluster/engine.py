@@ -1,0 +1,212 @@
+"""A machine's containers and volumes, which outlive its daemon.
+
+An image's name and a container's arguments choose its behaviour: `missing` cannot be pulled,
+`crashing` fails after a second, `sleep N` ends with 0, and any other container runs until it stops.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from agent.executor.core.task_to_container import LABEL_PREFIX, TaskContainer
+from agent.executor.interface import ExitStatus, RunningContainer
+from skep.api.errors import NoSuchContainer, NotFound
+from skep.api.types.node_volumes import ReportedVolume
+from skep.process.notifier import Notifier
+from tests.sim.cluster.disk import Disk
+from tests.sim.cluster.scheduler import Process
+
+MISSING, CRASHING = "missing", "crashing"
+_MAX_PULL_S, _MAX_START_S, _MAX_STOP_S = 3.0, 0.3, 1.0
+_CRASH_S, _HEALTHY_S = 1.0, 2.0
+_UNKNOWN_EXIT_CODE = 255
+
+
+@dataclass
+class Volume:
+    """A named volume, and the stack that owns it."""
+
+    owner: str
+    labels: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(eq=False)
+class Container:
+    """A task's container. `exit` is None until it has run."""
+
+    spec: TaskContainer
+    is_running: bool = False
+    is_healthy: bool = False
+    was_stopped: bool = False
+    exit: ExitStatus | None = None
+
+    def __repr__(self) -> str:
+        return f"{self.spec.name} ({self.image})"
+
+    @property
+    def image(self) -> str:
+        return self.spec.request.Image
+
+    @property
+    def service(self) -> str:
+        return self.spec.request.Labels[f"{LABEL_PREFIX}service.name"]
+
+    @property
+    def task_id(self) -> str:
+        return self.spec.request.Labels[f"{LABEL_PREFIX}task.id"]
+
+    @property
+    def volumes(self) -> list[str]:
+        mounts = self.spec.request.HostConfig.Mounts or ()
+        return [mount.Source for mount in mounts if mount.Type == "volume" and mount.Source]
+
+
+class SimulatedEngine:
+    """Implements `Executor`. A container's id is its name.
+
+    on_change:  is given each container that has started or ended.
+    """
+
+    def __init__(self, kernel: Process, disk: Disk, on_change: Callable[[Container], None]) -> None:
+        self.containers: dict[str, Container] = {}
+        self.volumes: dict[str, Volume] = {}
+        self.images: set[str] = set()
+        self.volumes_changed = Notifier()
+        self._kernel = kernel
+        self._disk = disk
+        self._on_change = on_change
+        self._changed = Notifier()
+
+    def list_running(self) -> list[Container]:
+        return [container for container in self.containers.values() if container.is_running]
+
+    def list_volumes(self) -> list[ReportedVolume]:
+        return [ReportedVolume(Name=name, Owner=v.owner) for name, v in self.volumes.items()]
+
+    def end(self, container: Container, code: int) -> None:
+        """End a container's process, if it runs."""
+        if container.is_running:
+            container.is_running = container.is_healthy = False
+            container.exit = ExitStatus(code)
+            self._changed.notify()
+            self._on_change(container)
+
+    def lose_power(self) -> None:
+        for container in self.list_running():
+            self.end(container, _UNKNOWN_EXIT_CODE)
+
+    # Implementation of `Executor`
+
+    async def ensure_image(self, reference, auth, *_arguments) -> None:
+        if reference.startswith(MISSING):
+            raise NotFound(f"No such image: {reference}")
+        if reference not in self.images:
+            await self._pause(_MAX_PULL_S)
+            await self._disk.write()
+            self.images.add(reference)
+
+    def list_image_volumes(self, *_arguments) -> list[str]:
+        return []
+
+    async def has_path(self, _path: str) -> bool:
+        return False
+
+    async def has_volume(self, name: str) -> bool:
+        return name in self.volumes
+
+    async def label_volume(self, name: str, labels) -> None:
+        self.volumes[name].labels.update(labels)
+
+    def find(self, name: str) -> str | None:
+        return name if name in self.containers else None
+
+    async def create(self, container: TaskContainer, *_files) -> str:
+        await self._disk.write()
+        created = self.containers[container.name] = Container(container)
+        for name in created.volumes:
+            self.volumes.setdefault(name, Volume(container.stack))
+            self.volumes_changed.notify()
+        return container.name
+
+    async def wait_sole_writer(self, *_arguments) -> None:
+        pass
+
+    async def start(self, container_id: str) -> None:
+        if self._get(container_id).is_running:
+            return
+        await self._pause(_MAX_START_S)
+        await self._disk.write()
+        container = self._get(container_id)
+        request = container.spec.request
+        container.is_running, container.is_healthy = True, not request.Healthcheck
+        if container.image.startswith(CRASHING):
+            self._kernel.call_later(_CRASH_S, self.end, container, 1)
+        elif request.Cmd and request.Cmd[0] == "sleep":
+            self._kernel.call_later(float(request.Cmd[1]), self.end, container, 0)
+        if request.Healthcheck:
+            self._kernel.call_later(_HEALTHY_S, self._pass_health_check, container)
+        self._on_change(container)
+
+    async def remount_socket(self, _container_id: str) -> None:
+        pass
+
+    def inspect(self, container_id: str) -> RunningContainer:
+        container = self._get(container_id)
+        return RunningContainer(4711 * container.is_running, volumes=tuple(container.volumes))
+
+    async def wait_healthy(self, container_id: str) -> bool:
+        container = self._get(container_id)
+        await self._changed.wait_for(lambda: container.is_healthy or not container.is_running)
+        return True
+
+    async def wait_listening(self, *_arguments) -> None:
+        pass
+
+    async def wait_unhealthy(self, _container_id: str) -> None:
+        await asyncio.get_running_loop().create_future()
+
+    async def wait_next_check(self, container_id: str) -> bool:
+        await self._pause(_HEALTHY_S)
+        return self._get(container_id).is_running
+
+    async def signal(self, container_id: str, _signal: str) -> None:
+        self._get(container_id)
+
+    async def wait_exit(self, container_id: str) -> ExitStatus:
+        container = self._get(container_id)
+        await self._changed.wait_for(lambda: not container.is_running)
+        return container.exit or ExitStatus(0)
+
+    async def wait_drained(self, _container_id: str, grace_s: float) -> None:
+        await asyncio.sleep(grace_s)
+
+    async def stop(self, container_id: str) -> None:
+        container = self._get(container_id)
+        if container.is_running:
+            container.was_stopped = True
+            # The process has its signal, and ends even if the daemon dies now.
+            self._kernel.call_later(
+                _MAX_STOP_S * self._disk.random.random(), self.end, container, 143
+            )
+            await self.wait_exit(container_id)
+
+    async def remove(self, container_id: str) -> None:
+        if (container := self.containers.get(container_id)) is not None:
+            container.was_stopped = True
+            self.end(container, 137)
+            await self._disk.read()  # a removal works on a full disk
+            self.containers.pop(container_id, None)
+
+    def _pass_health_check(self, container: Container) -> None:
+        container.is_healthy = container.is_running
+        self._changed.notify()
+
+    async def _pause(self, max_s: float) -> None:
+        await asyncio.sleep(max_s * self._disk.random.random())
+
+    def _get(self, container_id: str) -> Container:
+        if container_id not in self.containers:
+            raise NoSuchContainer(container_id)
+        return self.containers[container_id]

@@ -1,0 +1,141 @@
+"""The hooks of the node's features, on the simulated engine.
+
+A feature of `agent/features.py` runs unchanged, unless it needs the engine and has a row here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from agent.cluster_settings import feature as cluster_settings
+from agent.data import feature as data
+from agent.executor.core.task_to_container import TemplateNodeInfo
+from agent.feature import NodeContext
+from agent.features import FEATURES
+from agent.health import feature as health
+from agent.health.monitor import HealthMonitor
+from agent.hooks import Hooks
+from agent.images import feature as images
+from agent.inventory import feature as inventory
+from agent.inventory.reporter import VolumeReporter
+from agent.overlay import feature as overlay
+from agent.overlay.journal import OverlayJournal
+from agent.overlay.sync import OverlaySync
+from agent.secrets import feature as secrets
+from agent.stats import feature as stats
+from agent.tasks import feature as tasks
+from agent.tasks.log_publisher import LogPublisher
+from agent.tasks.worker import TaskWorker, WorkerEnv
+from agent.tunnel import feature as tunnel
+from agent.volumes import feature as volumes
+from agent.wireguard import feature as wireguard
+from agent.wireguard.sync import WireGuardSync
+from skep.api.errors import Unavailable
+from tests.fakes.counters import idle_sampler, idle_traffic_sampler
+from tests.fakes.task_logs import FakeTaskLogs
+from tests.fakes.task_sockets import FakeTaskSockets
+
+if TYPE_CHECKING:
+    from tests.sim.cluster.machine import Machine
+
+
+def create_hooks(context: NodeContext, machine: Machine) -> list[Hooks]:
+    """Return the hooks of a new node, in the order of the real list."""
+    return [
+        _CREATORS[create](context, machine) if create in _CREATORS else create(context)
+        for create in (feature.create for feature in FEATURES)
+    ]
+
+
+def _create_health(context: NodeContext, _machine: Machine) -> Hooks:
+    monitor = context.add(HealthMonitor(context.clock, context.random))
+    monitor.add_problem_source("the node", context.node.list_problems)
+    return health.build_hooks(monitor, context.clock)
+
+
+def _create_cluster_settings(context: NodeContext, _machine: Machine) -> Hooks:
+    return cluster_settings.build_hooks(
+        lambda _policy: asyncio.sleep(0, result=True),
+        lambda _: asyncio.sleep(0),
+        context.node.writes,
+    )
+
+
+def _create_wireguard(context: NodeContext, machine: Machine) -> Hooks:
+    device, node = machine.wireguard, context.node
+    sync = WireGuardSync(device, device.set_traffic, context.clock, lambda: node.node_id)
+    context.get(HealthMonitor).add_problem_source("WireGuard's updates", sync.list_problems)
+    return wireguard.build_hooks(context.add(sync))
+
+
+def _create_overlay(context: NodeContext, machine: Machine) -> Hooks:
+    node, journal = context.node, OverlayJournal(machine.exec_root)
+    sync = OverlaySync(
+        machine.plane, context.clock, lambda: node.node_id, lambda: node.data_path_address, journal
+    )
+    monitor = context.get(HealthMonitor)
+    monitor.add_problem_source("the overlay networks", sync.list_problems)
+    monitor.add_problem_source("the networks' start", sync.list_startup_problems)
+    return overlay.build_hooks(context.add(sync), context.get(WireGuardSync), lambda _message: None)
+
+
+def _create_inventory(context: NodeContext, machine: Machine) -> Hooks:
+    engine = machine.engine
+    return inventory.build_hooks(
+        VolumeReporter(engine.list_volumes, engine.volumes_changed, context.clock)
+    )
+
+
+def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
+    env = WorkerEnv(
+        executor=machine.engine,
+        files=machine.task_files,
+        credential_files=machine.credential_files,
+        sockets=FakeTaskSockets(),
+        records=machine.task_records,
+        logs=FakeTaskLogs(),
+        clock=context.clock,
+        random=context.random,
+        node=lambda: TemplateNodeInfo(context.node.node_id, machine.name, "linux", "x86_64"),
+        networks=context.get(OverlaySync),
+    )
+    worker = TaskWorker(env)
+    context.add(worker.log_publisher)
+    return tasks.build_hooks(worker)
+
+
+def _create_tunnel(context: NodeContext, _machine: Machine) -> Hooks:
+    async def refuse(_address: str) -> None:
+        raise Unavailable("a simulated daemon serves no API")
+
+    return tunnel.build_hooks(refuse, context.get(LogPublisher))
+
+
+def _create_stats(context: NodeContext, _machine: Machine) -> Hooks:
+    clock = context.clock
+    return stats.build_hooks(idle_sampler(clock), idle_traffic_sampler(clock), clock)
+
+
+def _leave_out(_context: NodeContext, _machine: Machine) -> Hooks:
+    """Stand for a feature that needs the real engine's images, plugins or programs."""
+    return Hooks()
+
+
+_CREATORS = {
+    module.FEATURE.create: create
+    for module, create in (
+        (health, _create_health),
+        (secrets, _leave_out),
+        (cluster_settings, _create_cluster_settings),
+        (wireguard, _create_wireguard),
+        (overlay, _create_overlay),
+        (images, _leave_out),
+        (volumes, _leave_out),
+        (data, _leave_out),
+        (inventory, _create_inventory),
+        (tasks, _create_tasks),
+        (tunnel, _create_tunnel),
+        (stats, _create_stats),
+    )
+}

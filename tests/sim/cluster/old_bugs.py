@@ -1,0 +1,95 @@
+"""`python -m tests.sim.cluster.old_bugs NAME [OPTIONS]`: run seeds with a fixed bug put back.
+
+It shows that the simulation finds such bugs. The source is changed in memory, as it is imported.
+"""
+
+from __future__ import annotations
+
+import importlib.machinery
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).parents[3]
+
+
+class OldBug(NamedTuple):
+    """The text in a source file that fixes a bug, and the text that brings the bug back."""
+
+    path: str
+    fixed: str
+    broken: str
+
+
+OLD_BUGS = {
+    # A loop that raised an error instead of its cancellation was restarted, so a term never ended.
+    "step-down": OldBug(
+        "skep/process/supervisor.py",
+        "        except Exception as error:\n            return error\n",
+        "        except Exception:\n"
+        "            await self._clock.sleep(0.2)\n"
+        "            return await self._run_attempt(attempt, loop)\n",
+    ),
+    # An error in an optional loop ended the node and its manager.
+    "optional-loop": OldBug(
+        "agent/swarm/node.py",
+        "        await self._env.supervisor.run(merge_loops((self._features.loops, own_loops)))\n",
+        "        self._env.supervisor._plan_restart = lambda _, error, __: _raise(error)\n"
+        "        def _raise(error): raise error\n"
+        "        await self._env.supervisor.run(merge_loops((self._features.loops, own_loops)))\n",
+    ),
+    # A new manager exited if its state arrived as a snapshot.
+    "join-by-snapshot": OldBug(
+        "manager/lifecycle/components.py",
+        "with suppress(LaggedBehind), self.store",
+        "with self.store",
+    ),
+    # A partition restarted a database, although it can run only on that node.
+    "partition-stops-database": OldBug(
+        "manager/orchestrator/core/failover.py",
+        "(node.is_serving or _may_wait_for_node(draft, task))",
+        "node.is_serving",
+    ),
+    # A node that was promoted while its old manager still stopped kept the log of a removed member.
+    "quick-promotion": OldBug(
+        "agent/swarm/role.py",
+        "            await self._run_as_worker()\n",
+        "            if self._certificates.role is NodeRole.WORKER:\n"
+        "                await self._run_as_worker()\n",
+    ),
+    # A manager that had missed a node's promotion refused that node as its leader.
+    "missed-promotion": OldBug(
+        "manager/server/tls_identity.py",
+        "return not last or valid_from",
+        "return True or valid_from",
+    ),
+}
+
+
+def put_back(bug: OldBug) -> None:
+    """Change the bug's module when it is imported."""
+    path = ROOT / bug.path
+
+    class Loader(importlib.machinery.SourceFileLoader):
+        def get_code(self, _name):
+            return self.source_to_code(path.read_text().replace(bug.fixed, bug.broken), path)
+
+    class Finder:
+        @staticmethod
+        def find_spec(name, package_path, _target=None):
+            if name != bug.path.removesuffix(".py").replace("/", "."):
+                return None
+            spec = importlib.machinery.PathFinder.find_spec(name, package_path)
+            spec.loader = Loader(name, str(path))
+            return spec
+
+    sys.meta_path.insert(0, Finder)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 2 or sys.argv[1] not in OLD_BUGS:
+        sys.exit(f"name one of these bugs: {', '.join(OLD_BUGS)}")
+    put_back(OLD_BUGS[sys.argv.pop(1)])
+    from tests.sim.cluster.__main__ import main
+
+    sys.exit(main())

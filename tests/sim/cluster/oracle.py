@@ -1,0 +1,127 @@
+"""The rules that must hold on the machines at every moment. They never read the store."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
+from enum import StrEnum
+
+from tests.sim.cluster.cluster import ApiError, Cluster
+from tests.sim.cluster.engine import Container
+from tests.sim.cluster.machine import Machine
+from tests.sim.cluster.shop import CACHE, DATABASE, MIGRATION, PORT, WEB
+
+_STATUS_INTERVAL_S = 2.0
+# A leader notices a lost node within three heartbeats of 5 s, and their jitter.
+_NOTICE_S = 20.0
+
+
+class Rule(StrEnum):
+    """The rules' names. `convergence.py` checks the last two."""
+
+    ONE_WRITER = "a database has one writer"
+    DATA_STAYS = "a database starts only with all its data"
+    DATABASE_STAYS = "only a drain of its node stops a database"
+    RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
+    ONE_MIGRATION = "one migration runs at a time"
+    STATUS_IS_TRUE = "status is clean only while the application runs"
+    NO_LOST_REQUEST = "without faults, no request is lost"
+    CONTAINERS_STAY = "a short fault of the control plane stops no container"
+    PROCESSES_STAY = "a daemon or a manager fails only with its disk"
+    CONVERGES = "the cluster converges once the faults have ended"
+    ANY_CLOCK = "it also converges after a jump of a manager's clock"
+
+
+KNOWN_FAULTS = frozenset(
+    {Rule.RESTART_KEEPS_DATA, Rule.ONE_MIGRATION, Rule.STATUS_IS_TRUE, Rule.ANY_CLOCK}
+)
+"""The rules that Skep still breaks. They are checked only on request."""
+DEFAULT_RULES = frozenset(Rule) - KNOWN_FAULTS
+_TEMPORARY_RULES = frozenset({Rule.NO_LOST_REQUEST, Rule.CONTAINERS_STAY})
+
+
+class Oracle:
+    """Watches the containers, and ends the run when one of `rules` is broken.
+
+    drained:  the machines that the user has ever tried to drain.
+    """
+
+    def __init__(self, cluster: Cluster, rules: Collection[Rule] = DEFAULT_RULES) -> None:
+        self.drained: list[Machine] = []
+        self._cluster = cluster
+        self._rules = rules
+        self._suspended = set(_TEMPORARY_RULES)
+        self._last_writers: dict[str, tuple[Machine, Container]] = {}
+        self._stopped_since_s: dict[str, float] = {}
+        for machine in cluster.machines:
+            machine.on_container_change = self._on_container_change
+            machine.on_failure = self._on_failure
+
+    @contextmanager
+    def expect(self, rule: Rule) -> Iterator[None]:
+        """Check a rule that holds only in some situations, while the block runs."""
+        self._suspended.remove(rule)
+        try:
+            yield
+        finally:
+            self._suspended.add(rule)
+
+    def report(self, rule: Rule, details: str) -> None:
+        """End the run, if the rule is checked now."""
+        if rule in self._rules and rule not in self._suspended:
+            self._cluster.world.fail(rule, details)
+
+    async def watch_status(self) -> None:
+        """Ask for the status whenever a service has had no container for a while."""
+        while Rule.STATUS_IS_TRUE in self._rules:
+            await asyncio.sleep(_STATUS_INTERVAL_S)
+            if self._list_stopped_services():
+                with suppress(ApiError):
+                    overview = await self._cluster.read_overview()
+                    is_clean = not (overview.Problems or overview.Changes or overview.IsStale)
+                    if is_clean and (stopped := self._list_stopped_services()):
+                        self.report(Rule.STATUS_IS_TRUE, f"no container of {stopped} runs")
+
+    def _list_stopped_services(self) -> list[str]:
+        noticed_s = self._cluster.world.scheduler.now_s - _NOTICE_S
+        return [name for name, since_s in self._stopped_since_s.items() if since_s < noticed_s]
+
+    def _on_failure(self, machine: Machine, failure: str) -> None:
+        if machine.disk.last_fault_s < self._cluster.world.scheduler.now_s - _NOTICE_S:
+            self.report(Rule.PROCESSES_STAY, f"a process of {machine} has exited: {failure}")
+
+    def _on_container_change(self, machine: Machine, container: Container) -> None:
+        service, running = container.service, self._cluster.list_running(container.service)
+        if not container.is_running:
+            if not running and service != MIGRATION:
+                self._stopped_since_s[service] = self._cluster.world.scheduler.now_s
+            self.report(Rule.CONTAINERS_STAY, f"{container} has ended")
+            self._check_not_a_target(container)
+            if service == DATABASE and container.was_stopped and machine not in self.drained:
+                self.report(Rule.DATABASE_STAYS, f"{container} was stopped")
+            return
+        self._stopped_since_s.pop(service, None)
+        if len(running) > 1 and service in (DATABASE, MIGRATION):
+            rule = Rule.ONE_WRITER if service == DATABASE else Rule.ONE_MIGRATION
+            self.report(rule, f"these containers run: {running}")
+        for volume in container.volumes:
+            self._record_write(machine, container, volume)
+
+    def _record_write(self, machine: Machine, container: Container, volume: str) -> None:
+        last_machine, last_writer = self._last_writers.get(volume, (machine, container))
+        if last_machine is not machine:
+            details = f"{container} runs on {machine}, but {last_writer} wrote on {last_machine}"
+            if container.service == DATABASE:
+                self.report(Rule.DATA_STAYS, details)
+            elif (
+                container.service == CACHE and last_machine.is_restarting and last_writer.is_running
+            ):
+                self.report(Rule.RESTART_KEEPS_DATA, details)
+        self._last_writers[volume] = machine, container
+
+    def _check_not_a_target(self, container: Container) -> None:
+        if container.service == WEB:
+            for machine in self._cluster.machines:
+                if container.task_id in machine.plane.list_targets(PORT):
+                    self.report(Rule.NO_LOST_REQUEST, f"{machine} still forwards to {container}")

@@ -1,0 +1,160 @@
+"""A seed's schedule: the user's commands and the faults, in episodes that each end at rest."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from contextlib import suppress
+
+from skep.process.tasks import wait_first, wait_forever
+from tests.sim.cluster.cluster import ApiError, Cluster
+from tests.sim.cluster.convergence import wait_converged
+from tests.sim.cluster.engine import CRASHING, MISSING
+from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS, jump_clock
+from tests.sim.cluster.machine import Machine
+from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
+from tests.sim.cluster.shop import Shop
+from tests.sim.cluster.world import World
+
+DURATION_S = 120.0
+# At Raft's default pace, its heartbeats take half of the CPU time. So only some seeds keep it.
+_SLOW_RAFT = {"ElectionTick": 25, "HeartbeatTick": 5}
+# With a short log, a manager that was away or is new gets a snapshot.
+_SHORT_LOG = {"SnapshotInterval": 100, "LogEntriesForSlowFollowers": 10}
+_DEFAULT_RAFT_SHARE = 0.1
+_FAULT_DURATIONS_S = (0.5, 3, 10, 25, 60)
+_SHORT_FAULT_S = 3.0
+# Longer than the managers wait for a silent node.
+_OBSERVATION_S = 30.0
+
+
+class Schedule:
+    """Installs the application on a new cluster, and runs episodes for at least `duration_s`.
+
+    rest_s:  the time between two episodes.
+    """
+
+    def __init__(
+        self,
+        world: World,
+        duration_s: float = DURATION_S,
+        rules: Collection[Rule] = DEFAULT_RULES,
+        rest_s: float = 0,
+    ) -> None:
+        self._random = world.random
+        self._trace = world.trace
+        self._duration_s = duration_s
+        self._rest_s = rest_s
+        self._cluster = Cluster(world)
+        self._shop = Shop(self._cluster)
+        self._oracle = Oracle(self._cluster, rules)
+        self._faults = FAULTS | ({"clock jump": jump_clock} if Rule.ANY_CLOCK in rules else {})
+        self._drained: list[Machine] = []
+
+    async def run(self) -> None:
+        pace = {} if self._random.random() < _DEFAULT_RAFT_SHARE else _SLOW_RAFT
+        await self._cluster.start({"Raft": pace | self._random.choice(({}, _SHORT_LOG))})
+        await self._shop.install()
+        await self._wait_converged()
+        await wait_first(self._run_episodes(), self._watch_status())
+
+    async def _watch_status(self) -> None:
+        await self._oracle.watch_status()
+        await wait_forever()
+
+    async def _run_episodes(self) -> None:
+        loop = asyncio.get_running_loop()
+        end_s = loop.time() + self._duration_s
+        episodes = self._change_without_faults, self._survive_short_fault, self._survive_many_faults
+        while loop.time() < end_s:
+            await self._random.choices(episodes, weights=(1, 1, 6))[0]()
+            await asyncio.sleep(self._rest_s)
+
+    async def _change_without_faults(self) -> None:
+        self._trace.add("schedule", "a change without faults")
+        with self._oracle.expect(Rule.NO_LOST_REQUEST):
+            await self._random.choice((self._shop.deploy, self._shop.rotate_secret))()
+            await self._wait_converged()
+
+    async def _survive_short_fault(self) -> None:
+        self._trace.add("schedule", "a short fault")
+        with self._oracle.expect(Rule.CONTAINERS_STAY):
+            await self._strike(self._random.choice([*SHORT_FAULTS]), _SHORT_FAULT_S)
+            await asyncio.sleep(_OBSERVATION_S)
+            await self._wait_converged()
+
+    async def _survive_many_faults(self) -> None:
+        """Let commands and a few kinds of faults overlap."""
+        self._trace.add("schedule", "many faults")
+        random = self._random
+        kinds = random.sample([*FAULTS], random.randint(1, 4))
+        async with asyncio.TaskGroup() as group:
+            for _ in range(random.randint(3, 10)):
+                if random.random() < 0.35:
+                    group.create_task(self._run_command())
+                else:
+                    duration_s = random.choice(_FAULT_DURATIONS_S)
+                    group.create_task(self._strike(random.choice(kinds), duration_s))
+                await asyncio.sleep(random.expovariate(1 / random.choice((0.05, 2, 8))))
+        while self._drained:
+            await self._repeat_until_done(self._drained.pop(), Availability="active")
+        await self._wait_converged()
+
+    async def _strike(self, kind: str, duration_s: float) -> None:
+        leader, machine = self._cluster.leader, self._random.choice(self._cluster.machines)
+        if leader is not None and self._random.random() < 0.3:
+            machine = leader
+        self._trace.add("fault", kind, f"on {machine} for {duration_s} s")
+        await self._faults[kind](self._cluster, machine, duration_s)
+        self._trace.add("fault", f"{kind} ends", f"on {machine}")
+
+    async def _run_command(self) -> None:
+        random, shop = self._random, self._shop
+        commands = (
+            lambda: shop.deploy(replicas=random.randint(1, 5), migration_s=random.choice((1, 40))),
+            lambda: shop.deploy(random.choice((CRASHING, MISSING))),
+            shop.roll_back,
+            shop.rotate_secret,
+            self._drain,
+            self._change_role,
+            self._rotate_ca,
+            self._switch_wireguard,
+        )
+        try:
+            await random.choices(commands, weights=(5, 2, 1, 2, 2, 2, 1, 1))[0]()
+        except ApiError as error:
+            self._trace.add("user", "is refused", str(error))
+
+    async def _drain(self) -> None:
+        self._drained.append(machine := self._random.choice(self._cluster.machines))
+        self._oracle.drained.append(machine)
+        await self._cluster.update_node(machine, Availability="drain")
+
+    async def _change_role(self) -> None:
+        machine = self._random.choice(self._cluster.machines)
+        role = "worker" if machine in self._cluster.list_managers() else "manager"
+        await self._cluster.update_node(machine, Role=role)
+        if role == "worker" and self._random.random() < 0.5:
+            await asyncio.sleep(self._random.expovariate(2))
+            await self._cluster.update_node(machine, Role="manager")
+
+    async def _rotate_ca(self) -> None:
+        swarm = await self._cluster.request("GET", "/swarm")
+        config = swarm["Spec"]["CAConfig"]
+        config["ForceRotate"] = config.get("ForceRotate", 0) + 1
+        target = f"/swarm/update?version={swarm['Version']['Index']}"
+        await self._cluster.request("POST", target, swarm["Spec"])
+
+    async def _switch_wireguard(self) -> None:
+        action = "disable" if self._cluster.machines[0].wireguard.config else "enable"
+        await self._cluster.request("POST", f"/cluster/wireguard/{action}", {})
+
+    async def _repeat_until_done(self, machine: Machine, **fields: str) -> None:
+        for _ in range(60):
+            with suppress(ApiError):
+                return await self._cluster.update_node(machine, **fields)
+            await asyncio.sleep(5)
+        return await self._cluster.update_node(machine, **fields)
+
+    async def _wait_converged(self) -> None:
+        await wait_converged(self._cluster, self._shop)

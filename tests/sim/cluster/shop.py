@@ -1,0 +1,117 @@
+"""The user's application: a stack with a database and a migration, and a service beside it."""
+
+from __future__ import annotations
+
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from tests.sim.cluster.cluster import Cluster
+from tests.sim.cluster.machine import Machine
+
+WEB, DATABASE, MIGRATION, EXPORTER = "shop_web", "shop_db", "shop_migrate", "shop_exporter"
+CACHE = "cache"
+"""A service that `docker service create` has made. It has a volume, but no home."""
+PORT = 80
+SECRET = "api_key"
+_LABELS = {NAMESPACE_LABEL: "shop"}
+_DEADLINE_NS = 120 * 10**9
+
+
+def _build_service(name: str, mode: dict, container: dict, labels: dict, **fields) -> dict:
+    template = {"ContainerSpec": container, "Networks": [{"Target": "shop_default"}]}
+    return {
+        "Name": name,
+        "Mode": mode,
+        "Labels": _LABELS | labels,
+        "TaskTemplate": template,
+    } | fields
+
+
+def _mount(volume: str) -> list[dict]:
+    return [{"Type": "volume", "Source": volume, "Target": "/data"}]
+
+
+def _build_stack(image: str, replicas: int, migration_s: float) -> dict:
+    web = {
+        "Image": image,
+        "Healthcheck": {"Test": ["CMD", "true"]},
+        "Secrets": [{"SecretName": SECRET, "File": {"Name": SECRET, "UID": "0", "GID": "0"}}],
+    }
+    services = [
+        _build_service(
+            WEB,
+            {"Replicated": {"Replicas": replicas}},
+            web,
+            {"skep.depends_on": f"{MIGRATION}:complete"},
+            EndpointSpec={"Ports": [{"TargetPort": PORT, "PublishedPort": PORT}]},
+            UpdateConfig={"Parallelism": 1, "Order": "start-first"},
+        ),
+        _build_service(
+            DATABASE,
+            {"Replicated": {"Replicas": 1}},
+            {"Image": "db:1", "Mounts": _mount("shop_data")},
+            {"skep.stateful": "true"},
+        ),
+        _build_service(
+            MIGRATION,
+            {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}},
+            {"Image": f"migrate:{image.partition(':')[2]}", "Args": ["sleep", str(migration_s)]},
+            {"skep.depends_on": f"{DATABASE}:started"},
+        ),
+        _build_service(EXPORTER, {"Global": {}}, {"Image": "exporter:1"}, {}),
+    ]
+    network = {"Name": "shop_default", "Driver": "overlay", "Labels": _LABELS}
+    return {
+        "Name": "shop",
+        "Services": services,
+        "Networks": [network],
+        "ExternalSecrets": [SECRET],
+    }
+
+
+class Shop:
+    """The user's commands, and what the managers have acknowledged. All may raise ApiError.
+
+    images:         by revision, the web service's image.
+    secret_values:  the values that the secret may have. Rotations that overlap have no order, and
+                    one without an answer may take effect at any time.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.images: dict[int, str] = {}
+        self.secret_values = {b"0"}
+        self._acknowledged_values = {b"0"}
+        self._cluster = cluster
+        self._releases = self._rotations = 0
+
+    async def install(self) -> None:
+        """Create the secret and the cache, and start the first deploy."""
+        await self._cluster.request("POST", "/secrets/create", {"Name": SECRET, "Data": b"0"})
+        template = {"ContainerSpec": {"Image": "cache:1", "Mounts": _mount("cache")}}
+        spec = {"Name": CACHE, "TaskTemplate": template}
+        await self._cluster.request("POST", "/services/create", spec)
+        await self.deploy(migration_s=1)
+
+    async def deploy(
+        self, repository: str = "web", replicas: int = 3, migration_s: float = 5
+    ) -> None:
+        """Start to deploy a new release."""
+        self._releases += 1
+        image = f"{repository}:{self._releases}"
+        body = {"Spec": _build_stack(image, replicas, migration_s), "Deadline": _DEADLINE_NS}
+        response = await self._cluster.request("POST", "/stacks/shop/deploy", body)
+        self.images[response["Revision"]] = image
+
+    async def roll_back(self) -> None:
+        await self._cluster.request("POST", "/stacks/shop/rollback", {"Deadline": _DEADLINE_NS})
+
+    async def rotate_secret(self) -> None:
+        self._rotations += 1
+        value, earlier_values = b"%d" % self._rotations, set(self._acknowledged_values)
+        self.secret_values.add(value)
+        await self._cluster.request("POST", f"/secrets/{SECRET}/rotate", {"Data": value})
+        self._acknowledged_values.add(value)
+        self.secret_values -= earlier_values
+
+    async def read_revision(self, via: Machine | None = None) -> tuple[int, DeployState]:
+        """Return the number and the state of the last deploy."""
+        revision = (await self._cluster.request("GET", "/stacks/shop", via=via))["Revision"]
+        return revision["Number"], DeployState(revision["State"])

@@ -1,0 +1,72 @@
+"""Rules that Skep still breaks. Once one holds, remove its mark and its `KNOWN_FAULTS` entry."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import faults
+from tests.sim.cluster.convergence import wait_converged
+from tests.sim.cluster.harness import install_shop, simulated
+from tests.sim.cluster.oracle import Rule
+from tests.sim.cluster.shop import CACHE, MIGRATION, WEB
+from tests.sim.cluster.world import Violation, wait_until
+
+
+def breaks(rule):
+    return pytest.mark.xfail(raises=Violation, strict=True, reason=f"not yet true: {rule}")
+
+
+async def install_on_workers(cluster, rule):
+    """Install the application under one rule, and keep all its replicas off the manager."""
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    return await install_shop(cluster, {rule})
+
+
+@breaks(Rule.ONE_MIGRATION)
+@simulated(managers=1, workers=2)
+async def test_migration_whose_daemon_is_away_does_not_start_again(cluster):
+    shop, _ = await install_on_workers(cluster, Rule.ONE_MIGRATION)
+    await shop.deploy(migration_s=100)
+    assert await wait_until(lambda: cluster.list_running(MIGRATION), 30)
+    ((machine, _),) = cluster.list_running(MIGRATION)
+    await asyncio.sleep(3)
+
+    await faults.kill_daemon(cluster, machine, 40)
+
+
+@breaks(Rule.STATUS_IS_TRUE)
+@simulated(managers=1, workers=1)
+async def test_status_is_not_clean_after_a_power_cut_that_only_the_manager_survives(cluster):
+    _, oracle = await install_on_workers(cluster, Rule.STATUS_IS_TRUE)
+    assert {machine.name for machine, _ in cluster.list_running(WEB)} == {"w1"}
+    for machine in cluster.machines:
+        machine.power_off()
+    await asyncio.sleep(30)
+
+    cluster["m1"].power_on()
+
+    watcher = asyncio.create_task(oracle.watch_status())
+    await asyncio.sleep(60)
+    watcher.cancel()
+
+
+@breaks(Rule.RESTART_KEEPS_DATA)
+@simulated(managers=1, workers=2)
+async def test_slow_restart_of_a_daemon_keeps_a_service_with_its_volume(cluster):
+    await install_on_workers(cluster, Rule.RESTART_KEEPS_DATA)
+    ((machine, _),) = cluster.list_running(CACHE)
+
+    await faults.restart_daemon(cluster, machine, 30)
+
+
+@breaks(Rule.ANY_CLOCK)
+@simulated(managers=1, workers=2)
+async def test_deploy_ends_after_the_leaders_clock_was_days_ahead(cluster):
+    shop, _ = await install_shop(cluster)
+    cluster["m1"].clock_offset_s = 3 * 86_400
+    await shop.deploy(migration_s=1)
+    await asyncio.sleep(8)
+
+    cluster["m1"].clock_offset_s = 0
+
+    await wait_converged(cluster, shop)

@@ -1,0 +1,104 @@
+"""Elections, quorums and changes of role."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import faults
+from tests.sim.cluster.cluster import ApiError
+from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.world import wait_until
+
+
+def read_term(machine):
+    return machine.manager.components.consensus.status().raft.hard_state.term
+
+
+def list_followers(cluster):
+    return [machine for machine in cluster.list_managers() if machine is not cluster.leader]
+
+
+async def write_config(cluster, name, via=None):
+    await cluster.request("POST", "/configs/create", {"Name": name, "Data": b"x"}, via)
+
+
+async def list_configs(cluster, via):
+    return [config["Spec"]["Name"] for config in await cluster.request("GET", "/configs", via=via)]
+
+
+@simulated(managers=5)
+async def test_five_managers_tolerate_two_failures_and_lose_their_quorum_at_three(cluster):
+    leader, (second, third, fourth, fifth) = cluster.leader, list_followers(cluster)
+    leader.power_off()
+    second.power_off()
+    assert await wait_until(lambda: cluster.leader, 10)
+
+    await write_config(cluster, "kept", third)
+
+    assert await list_configs(cluster, fourth) == ["kept"]
+    third.power_off()
+    await asyncio.sleep(5)
+    with pytest.raises(ApiError, match="does not have a leader"):
+        await list_configs(cluster, fifth)
+    for machine in (leader, second, third):
+        machine.power_on()
+    await asyncio.sleep(15)
+    assert await list_configs(cluster, leader) == ["kept"]
+
+
+@simulated()
+async def test_partitioned_leader_is_replaced_and_serves_no_stale_read(cluster):
+    leader = cluster.leader
+    partition = asyncio.create_task(faults.isolate(cluster, leader, 40))
+    await asyncio.sleep(30)
+
+    assert cluster.leader not in (None, leader)
+    with pytest.raises(ApiError, match="503"):
+        await list_configs(cluster, leader)
+    assert await cluster.read_node_state(leader) == "down"
+    await partition
+    await asyncio.sleep(20)
+    assert {await cluster.read_node_state(machine) for machine in cluster.machines} == {"ready"}
+
+
+@simulated()
+async def test_follower_that_is_cut_off_does_not_depose_the_leader(cluster):
+    leader, follower = cluster.leader, list_followers(cluster)[0]
+    term = read_term(leader)
+
+    await faults.cut_links(cluster, [(leader, follower), (follower, leader)], 20)
+    await asyncio.sleep(10)
+
+    steps = cluster.world.trace.steps
+    assert any(s.actor == f"{follower}/manager" and "CANDIDATE" in s.details for s in steps)
+    await write_config(cluster, "written", follower)
+    assert (cluster.leader, read_term(follower)) == (leader, term)
+
+
+@simulated()
+async def test_frequent_elections_are_a_finding(cluster):
+    for _ in range(3):
+        await faults.isolate(cluster, cluster.leader, 5)
+        await asyncio.sleep(10)
+
+    overview = await cluster.read_overview()
+
+    assert "frequent-elections" in {problem.Reason for problem in overview.Problems}
+
+
+@simulated(workers=1)
+async def test_manager_that_missed_a_promotion_follows_the_promoted_node(cluster):
+    absent, promoted = cluster["m3"], cluster["w1"]
+    await asyncio.sleep(2)
+    absent.power_off()
+    await cluster.update_node(promoted, Role="manager")
+    assert await wait_until(lambda: cluster.count_voters() == 4, 30)
+    while cluster.leader is not promoted:
+        await faults.kill_manager(cluster, cluster.leader, 0)
+        await asyncio.sleep(10)
+    await write_config(cluster, "missed")
+
+    absent.power_on()
+    await asyncio.sleep(15)
+
+    assert await list_configs(cluster, absent) == ["missed"]

@@ -1,0 +1,39 @@
+"""A few fixed seeds of the schedule. `make sim` runs a thousand."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.sim.cluster.old_bugs import OLD_BUGS, ROOT
+
+
+def run_seeds(*arguments):
+    """Run seeds in a process of their own, which has a fixed hash seed."""
+    command = [sys.executable, "-m", *arguments, "--jobs", "1"]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+def test_seeds_pass_and_one_seed_gives_one_trace():
+    several = run_seeds("tests.sim.cluster", "--seeds", "3")
+    last_alone = run_seeds("tests.sim.cluster", "--seeds", "1", "--first", "3")
+
+    assert several.returncode == 0, several.stdout + several.stderr
+    assert last_alone.stdout.splitlines()[0] == several.stdout.splitlines()[2]
+
+
+@pytest.mark.slow
+def test_failure_names_its_rule_its_seed_and_its_last_steps():
+    result = run_seeds("tests.sim.cluster.old_bugs", "optional-loop", "--seeds", "100")
+
+    assert result.returncode == 1
+    assert "InjectedError" in result.stdout or "has exited" in result.stdout
+    assert "whose last steps were:" in result.stdout
+    assert "fail loop on" in result.stdout
+
+
+@pytest.mark.parametrize("name", OLD_BUGS)
+def test_old_bug_can_still_be_put_back(name):
+    bug = OLD_BUGS[name]
+
+    assert (ROOT / bug.path).read_text().count(bug.fixed) == 1
