@@ -24,6 +24,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.service import Service
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS, to_api_time
@@ -124,7 +125,7 @@ def _parse_schedule(service: Service) -> tuple[CronSchedule | None, str]:
 
 def _get_reported_error(service: Service) -> str:
     message = "" if service.update_status is None else service.update_status.Message
-    return message if message.startswith(_STOPPED_PREFIX) else ""
+    return message if UpdateReason.SCHEDULE_STOPPED in parse_update_message(message) else ""
 
 
 def _build_error_status_change(service_id: str) -> Callable[[Transaction], None]:

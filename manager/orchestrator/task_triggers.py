@@ -11,8 +11,9 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.labels.change_mode import is_reloadable
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.services import UpdateState
-from skep.api.types.tasks import LEASE_EXPIRING, TaskState
+from skep.api.types.tasks import TaskState
 
 _FINISHED_STATES = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_COMPLETED.value})
 
@@ -47,7 +48,7 @@ class TaskTriggers:
             return True
         is_replacing = bool(task.replaced_task_id) and task.desired_state is TaskState.READY
         may_hand_over = is_replacing and (has_new_error or state >= TaskState.READY)
-        if task.status.Message == LEASE_EXPIRING or task.ending_task_id or may_hand_over:
+        if TaskReason.LEASE_EXPIRING in task.reasons or task.ending_task_id or may_hand_over:
             return True
         if has_new_error and state <= TaskState.ASSIGNED and self._is_updating(task.service_id):
             return True  # the update may have become blocked, or unblocked

@@ -13,7 +13,6 @@ from manager.loops.delay_queue import DelayQueue
 from manager.orchestrator.core.canaries import list_rollout_nodes
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import get_slot_key
-from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.loop import is_equivalent_for_tasks
 from manager.rollouts.analysis.core.reports import GatewayReports
@@ -35,6 +34,7 @@ from manager.state.queries.rollouts import describe, desired_canaries
 from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
@@ -157,7 +157,7 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
         replicas = len(node_ids)
         ready = len(node_ids & {task.node_id for task in canary_tasks if is_target(task)})
         # A task that was stopped by the constraint enforcer does not count as a failure.
-        failed = [task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET]
+        failed = [task for task in failed if TaskReason.CONSTRAINTS_NOT_MET not in task.reasons]
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
     failure = ""
     if len({get_slot_key(task) for task in failed}) > ratio * desired_canaries(rollout, replicas):

@@ -14,6 +14,7 @@ from manager.raft.core.managers import RaftMember
 from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.routing.env import ClusterEnv
 from skep.api.errors import SkepError
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.swarm_errors import (
     CutOffManagerLeaves,
     LastManagerLeaves,
@@ -89,8 +90,8 @@ async def _demote(env: ClusterEnv, call_api: CallApi) -> bool:
         )
         if response.status == HTTPStatus.OK:
             return True
-        # Retry only after a version conflict ("update out of sequence").
-        if b"out of sequence" not in response.body:
-            log.warning("leave.refused", answer=response.body.decode(errors="replace"))
+        answer = response.body.decode(errors="replace")
+        if ErrorReason.OUT_OF_SEQUENCE not in parse_error_message(answer):
+            log.warning("leave.refused", answer=answer)
             return False
         await asyncio.sleep(_POLL_INTERVAL_S)

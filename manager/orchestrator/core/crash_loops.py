@@ -10,7 +10,8 @@ from typing import Final
 
 from manager.orchestrator.core.defaults import restart_policy
 from manager.state.objects.task import Crash, CrashCause, CrashCount, Task
-from skep.api.types.tasks import NODE_RESTARTED, OUT_OF_MEMORY, UNHEALTHY, TaskSpec, TaskState
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.tasks import TaskSpec, TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import DAY_NS, MINUTE_NS, SECOND_NS
 
@@ -42,7 +43,7 @@ def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
         task.crashes if task.crashes and ended_ns < _get_expiry_ns(task, task.crashes) else None
     )
     recent = [c for c in _get_recent(task) if ended_ns - c.time_ns < RECENT_NS]
-    if task.status.State is not TaskState.FAILED or task.status.Err.endswith(NODE_RESTARTED):
+    if task.status.State is not TaskState.FAILED or TaskReason.NODE_RESTARTED in task.reasons:
         return task.crashes if recent else earlier
     run_ns, cause = ended_ns - task.running_ns if task.running_ns else 0, _classify(task)
     if run_ns >= EARLY_EXIT_NS or cause is CrashCause.OUT_OF_MEMORY:
@@ -69,9 +70,9 @@ def _get_recent(task: Task) -> tuple[Crash, ...]:
 
 
 def _classify(task: Task) -> CrashCause:
-    if OUT_OF_MEMORY in task.status.Err:
+    if TaskReason.OUT_OF_MEMORY in task.reasons:
         return CrashCause.OUT_OF_MEMORY
-    return CrashCause.UNHEALTHY if UNHEALTHY in task.status.Err else CrashCause.EXIT
+    return CrashCause.UNHEALTHY if TaskReason.UNHEALTHY in task.reasons else CrashCause.EXIT
 
 
 def has_recent_crashes(task: Task) -> bool:

@@ -23,7 +23,8 @@ from manager.orchestrator.drain.core.moves import RETRY_DELAY_NS
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
-from skep.api.types.tasks import LEASE_EXPIRING, TaskState
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
@@ -50,7 +51,7 @@ def replace_tasks_with_expiring_leases(draft: ServiceDraft) -> None:
 
 def has_expiring_lease(task: Task) -> bool:
     """Return whether a running task's node has reported that its lease is about to expire."""
-    return task.status.State is TaskState.RUNNING and task.status.Message == LEASE_EXPIRING
+    return task.status.State is TaskState.RUNNING and TaskReason.LEASE_EXPIRING in task.reasons
 
 
 def _stop_replaced_tasks(draft: ServiceDraft) -> None:

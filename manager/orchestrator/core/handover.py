@@ -17,11 +17,11 @@ from manager.orchestrator.core.failover import may_overlap, may_serve_until_repl
 from manager.orchestrator.core.restart import is_delayed
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
-from manager.scheduler.core.filters import mentions_lack_of_capacity
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.task_state import is_refused_by_scheduler
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
@@ -149,7 +149,7 @@ def _must_defer(draft: ServiceDraft, old_tasks: list[Task], version: Service | N
 
 
 def _lacks_capacity(task: Task) -> bool:
-    return is_refused_by_scheduler(task) and mentions_lack_of_capacity(task.status.Err)
+    return is_refused_by_scheduler(task) and TaskReason.NO_CAPACITY in task.reasons
 
 
 def _waits_for_cluster_volume(old: Task, new: Task) -> bool:

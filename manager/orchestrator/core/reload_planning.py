@@ -21,9 +21,10 @@ from manager.state.queries.node_status import is_up
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.secret_variables import list_variable_source_ids
 from skep.api.labels.tasks import has_same_tasks
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.tasks import UNHEALTHY, TaskSpec, TaskState
+from skep.api.types.tasks import TaskSpec, TaskState
 
 
 def is_reload(old: ServiceSpec, new: ServiceSpec) -> bool:
@@ -38,7 +39,7 @@ def may_reload(service: Service, task: Task, node: Node | None) -> bool:
     A task that is still starting is replaced instead: it may have read the old files, and may not
     be ready to handle the reload signal.
     """
-    if task.status.State is not TaskState.RUNNING or task.status.Err == UNHEALTHY:
+    if task.status.State is not TaskState.RUNNING or TaskReason.FAILS_HEALTH_CHECK in task.reasons:
         return False
     spec = _with_new_references(task.spec, service.spec.TaskTemplate, task.service_labels)
     return (

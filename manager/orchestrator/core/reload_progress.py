@@ -14,7 +14,8 @@ from msgspec.structs import replace
 
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.task import Task, TaskReload
-from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.tasks import TaskSpec, TaskState
 
 
 def request_reload(task: Task, spec: TaskSpec, spec_version: int, now_ns: int) -> Task:
@@ -36,7 +37,9 @@ def record_progress(task: Task, now_ns: int) -> Task:
         reload = replace(reload, notified_ids=list_secret_and_config_ids(task.spec))
         if report.IsHealthy and not reload.healthy_ns:
             reload = replace(reload, healthy_ns=now_ns)
-    if not reload.failed_ns and (task.status.Err == UNHEALTHY or get_reload_error(task)):
+    if not reload.failed_ns and (
+        TaskReason.FAILS_HEALTH_CHECK in task.reasons or get_reload_error(task)
+    ):
         reload = replace(reload, failed_ns=now_ns)
     return task if reload == task.reload else replace(task, reload=reload)
 
@@ -83,7 +86,7 @@ def has_reload_failed(task: Task, monitor_ns: int) -> bool:
 
     A failure caused by a node restart is ignored, since the new version is not at fault.
     """
-    if task.reload is None or task.status.Err.endswith(NODE_RESTARTED):
+    if task.reload is None or TaskReason.NODE_RESTARTED in task.reasons:
         return False
     failed_ns = task.reload.failed_ns or task.ended_ns
     return bool(failed_ns) and failed_ns - get_ready_ns(task) <= monitor_ns

@@ -35,7 +35,8 @@ from manager.state.queries.node_status import (
     may_keep_tasks,
 )
 from skep.api.labels.stop_delay import get_max_drain_ns
-from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.tasks import PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from skep.process.backoff import Backoff
 from skep.process.times import MINUTE_NS, SECOND_NS, from_api_time
 
@@ -251,7 +252,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
         task.consecutive_early_exits + 1 if has_same_spec and _exited_early(task) else 0
     )
     # Skip the restart delay: the task did not crash, and has already waited for its node.
-    has_waited = task.status.Err.endswith(NODE_RESTARTED) and has_claim(draft, task)
+    has_waited = TaskReason.NODE_RESTARTED in task.reasons and has_claim(draft, task)
     delay_ns = 0 if has_waited else policy.delay_ns
     draft.create(
         TaskState.READY,

@@ -56,6 +56,7 @@ from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.labels.table.services import MAX_UNAVAILABLE
+from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
@@ -63,7 +64,6 @@ from skep.process.times import from_api_time, to_api_time
 
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
-ROLLBACK_COMPLETED_MESSAGE = "rollback completed"
 """The status message after a manual rollback. An automatic rollback appends its cause."""
 _ROLLED_BACK_MESSAGE = "update rolled back"
 _BUDGET_REASON = f"{MAX_UNAVAILABLE} allows no more unavailable tasks"
@@ -499,11 +499,12 @@ def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateSta
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     # The Docker CLI prints only this message, so it must include the cause of the rollback.
-    reason = f": {status.Message}" if status.Message.startswith(_ROLLED_BACK_MESSAGE) else ""
+    has_failed = UpdateReason.ROLLING_BACK_FAILURE in parse_update_message(status.Message)
+    reason = f": {status.Message}" if has_failed else ""
     completed_status = replace(
         status,
         State=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         CompletedAt=to_api_time(draft.now_ns),
-        Message=f"{ROLLBACK_COMPLETED_MESSAGE}{reason}" if is_rollback else "update completed",
+        Message=f"rollback completed{reason}" if is_rollback else "update completed",
     )
     draft.add_action(SetUpdateStatus(draft.service.id, completed_status))

@@ -28,8 +28,9 @@ from manager.state.core.query import Rows, View
 from manager.state.core.tables import T, Table, slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE, is_up
+from manager.state.queries.node_status import is_up
 from manager.state.queries.task_state import apply_status
+from skep.api.reasons.nodes import NodeReason
 from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.process.times import MILLISECOND_NS
@@ -125,7 +126,7 @@ class _DrainSimulation:
         tx = self._tx
         for stored in [*self._nodes.values()]:
             node = stored
-            if node.status.Message == LEADER_CHANGED_MESSAGE:  # it is about to reconnect
+            if NodeReason.LEADER_CHANGED in node.reasons:  # it is about to reconnect
                 node = replace(node, status=NodeStatus(State=NodeState.READY))
             if node.id in self._node_ids:
                 node = request_drain(node, request, tx.now_ns)

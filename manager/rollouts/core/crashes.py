@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from manager.orchestrator.core.crash_loops import MAX_CRASHES, summarize_error
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import get_slot_key
-from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
 from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
@@ -28,7 +27,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from skep.api.types.tasks import OUT_OF_MEMORY, TaskSpec, TaskState
+from skep.api.reasons.tasks import TaskReason, parse_task_error
+from skep.api.types.tasks import TaskSpec, TaskState
 from skep.process.times import HOUR_NS, MINUTE_NS
 
 DOUBT_NS: Final = MINUTE_NS
@@ -37,7 +37,7 @@ DOUBT_NS: Final = MINUTE_NS
 _MEMORY_NS: Final = HOUR_NS
 _MAX_PAUSE_NS: Final = 10 * MINUTE_NS
 _OUTLAST_FACTOR: Final = 3
-_NODE_FAULTS: Final = (CONSTRAINTS_NOT_MET, "no space left on device")
+_NODE_FAULTS: Final = frozenset({TaskReason.CONSTRAINTS_NOT_MET, TaskReason.DISK_FULL})
 
 
 class _Crashes(Struct, frozen=True, kw_only=True):
@@ -51,13 +51,17 @@ class _Crashes(Struct, frozen=True, kw_only=True):
     is_final: bool = False
 
     @property
+    def is_out_of_memory(self) -> bool:
+        return TaskReason.OUT_OF_MEMORY in parse_task_error(self.error)
+
+    @property
     def is_serious(self) -> bool:
-        return self.count > 1 or self.is_final or self.error.endswith(OUT_OF_MEMORY)
+        return self.count > 1 or self.is_final or self.is_out_of_memory
 
     def is_conclusive(self, now_ns: int) -> bool:
         # A service that this slot needs may be on a node whose loss is not known yet.
         is_confirmed = self.is_serious and now_ns >= self.first_ns + OUTAGE_DETECTION_NS
-        return is_confirmed or self.error.endswith(OUT_OF_MEMORY)
+        return is_confirmed or self.is_out_of_memory
 
     def is_looping(self, now_ns: int) -> bool:
         pause_ns = min(max(_OUTLAST_FACTOR * self.run_ns, DOUBT_NS), _MAX_PAUSE_NS)
@@ -124,7 +128,7 @@ def _list_crashes(
     if not any(task.crashes or task.status.State is TaskState.FAILED for task in tasks):
         return []
     for task, crashes in _iter_records(tasks, since_ns):
-        is_node_fault = any(fault in crashes.error for fault in _NODE_FAULTS)
+        is_node_fault = not _NODE_FAULTS.isdisjoint(parse_task_error(crashes.error))
         if task.spec not in specs or crashes.error in ignored or is_node_fault:
             continue
         earlier = slots.get(get_slot_key(task))

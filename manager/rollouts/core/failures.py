@@ -7,7 +7,8 @@ from collections.abc import Collection
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.state.objects.task import Task
-from skep.api.types.tasks import NODE_RESTARTED, TaskState
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.tasks import TaskState
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 
@@ -30,7 +31,7 @@ def find_failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
 
 def died_with_node(task: Task) -> bool:
     """Return whether a task ended while the daemon on its node was down."""
-    return task.status.State is TaskState.FAILED and task.status.Err.endswith(NODE_RESTARTED)
+    return task.status.State is TaskState.FAILED and TaskReason.NODE_RESTARTED in task.reasons
 
 
 def _was_replaced(task: Task, slot_tasks: list[Task]) -> bool:

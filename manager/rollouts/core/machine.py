@@ -23,6 +23,7 @@ from manager.state.objects.rollout import FULL_SHARE, Rollout, RolloutState
 from manager.state.queries import rollouts
 from manager.state.queries.rollouts import desired_canaries, is_kept_for_inspection
 from skep.api.errors import Conflict
+from skep.api.reasons.updates import RolloutReason
 from skep.process.printable import sanitize_line
 
 _POLL_INTERVAL_NS = 500_000_000
@@ -277,7 +278,7 @@ def _extend_step(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rol
         reason = sanitize_line(f"{rollouts.WAITING_FOR_RELEASE} {counts.blocker}")
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
         return waiting, now_ns + _POLL_INTERVAL_NS
-    if rollout.reason.startswith(rollouts.WAITING_FOR_RELEASE):
+    if RolloutReason.WAITING_FOR_RELEASE in rollout.wait_reasons:
         return replace(rollout, reason=""), 0
     return _wait_for_requests(rollout, counts.requests, now_ns)
 
@@ -297,7 +298,7 @@ def _wait_for_requests(
         reason = f"{rollouts.WAITING_FOR_REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
         return waiting, now_ns + _POLL_INTERVAL_NS
-    if rollout.reason.startswith(rollouts.WAITING_FOR_REQUESTS) and _awaits_analysis(rollout):
+    if RolloutReason.WAITING_FOR_REQUESTS in rollout.wait_reasons and _awaits_analysis(rollout):
         return replace(rollout, reason=""), 0
     return None
 

@@ -249,17 +249,6 @@ class PartitionFilter(Filter):
         super().__init__(lambda info: info.node.id not in node_ids, is_enabled=True)
 
 
-def mentions_partitioned_node(explanation: str) -> bool:
-    """Return whether the scheduler's explanation cites a partition of an eligible node."""
-    return PartitionFilter.reason.partition("{")[0] in explanation
-
-
-def mentions_lack_of_capacity(explanation: str) -> bool:
-    """Return whether the scheduler's explanation cites a lack of capacity on some node."""
-    filters = (ResourceFilter, HostPortFilter, MaxReplicasFilter, VolumeStateFilter)
-    return any(kind.reason.partition("{")[0] in explanation for kind in filters)
-
-
 def _format_nodes(count: int) -> str:
     return f"{count} node{'' if count == 1 else 's'}"
 

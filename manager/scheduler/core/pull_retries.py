@@ -5,19 +5,15 @@ A node is assumed to have a registry's image if it has run a task with it.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Iterable
-from typing import Final
 
 from manager.reporting.search import get_image
 from manager.scheduler.core.filters import Filter
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.local_images import list_older_node_ids
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskState
-
-# Tasks report errors only as text, so detect an outage by its message.
-_REGISTRY_OUTAGE: Final = re.compile(r'Get "https?://|HTTP status 5|toomanyrequests')
 
 
 class PullRetryFilter(Filter):
@@ -43,7 +39,7 @@ def find_failed_pulls(task: Task, slot_tasks: Iterable[Task]) -> frozenset[str]:
             continue
         if other.status.State is not TaskState.REJECTED:
             break
-        if _REGISTRY_OUTAGE.search(other.status.Err):
+        if TaskReason.REGISTRY_OUTAGE in other.reasons:
             node_ids.add(other.node_id)
     return frozenset(node_ids)
 

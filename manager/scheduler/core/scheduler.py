@@ -38,7 +38,8 @@ from manager.scheduler.core.spread import ServiceLoad
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import has_placeholders, list_cluster_mounts
-from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE, is_disconnected
+from manager.state.queries.node_status import is_disconnected
+from skep.api.reasons.nodes import NodeReason
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 
@@ -323,7 +324,7 @@ class Scheduler:
         node = info.node
         if node.spec.Availability != NodeAvailability.ACTIVE or pipeline.fits(info):
             return ""
-        if node.status.Message == LEADER_CHANGED_MESSAGE:
+        if NodeReason.LEADER_CHANGED in node.reasons:
             return f"waits for {node.display_name}, which has its volume, to reach the new leader"
         if is_disconnected(node):
             return f"waits for {node.display_name}, which has its volume, to reconnect"

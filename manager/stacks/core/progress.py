@@ -38,6 +38,7 @@ from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout, is_halted
 from manager.state.queries.targets import is_target
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
@@ -462,7 +463,7 @@ def _describe_task(view: View | Transaction, task: Task) -> str:
 
     The revision's `failed_tasks` name the node of a task that has a container.
     """
-    if "no space left on device" in task.status.Err and not get_container_id(task):
+    if TaskReason.DISK_FULL in task.reasons and not get_container_id(task):
         return f"{task.name} on {get_node_name(view, task.node_id)}"
     return task.name
 

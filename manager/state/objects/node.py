@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from manager.state.objects.interner import Interner
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.task import TaskNetwork
+from skep.api.reasons.nodes import NodeReason, parse_node_message
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
@@ -131,6 +132,11 @@ class Node(StoredObject, frozen=True, kw_only=True):
     is_serving: bool = False
     offline_since_ns: int = 0
     wireguard: NodeWireGuard | None = None
+
+    @property
+    def reasons(self) -> frozenset[NodeReason]:
+        """The reasons that the status states."""
+        return parse_node_message(self.status.Message)
 
     @property
     def display_name(self) -> str:

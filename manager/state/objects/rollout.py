@@ -10,6 +10,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
+from skep.api.reasons.updates import RolloutReason, parse_rollout_reason
 from skep.api.types.rollouts import RolloutResult
 from skep.process.times import SECOND_NS
 
@@ -166,6 +167,11 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     notify_error: str = ""
     history: list[RolloutResult] = field(default_factory=list)
     """The results of the service's last rollouts, oldest first."""
+
+    @property
+    def wait_reasons(self) -> frozenset[RolloutReason]:
+        """The reasons for waiting that `reason` states."""
+        return parse_rollout_reason(self.reason)
 
     @property
     def is_finished(self) -> bool:

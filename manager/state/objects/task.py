@@ -9,6 +9,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.state.objects.meta import StoredObject
+from skep.api.reasons.tasks import TaskReason, parse_task_status
 from skep.api.types.cluster_networks import Endpoint
 from skep.api.types.objects import Driver
 from skep.api.types.resources import GenericResource
@@ -149,6 +150,11 @@ class Task(StoredObject, frozen=True, kw_only=True):
     crashes: CrashCount | None = None
     one_off: OneOff | None = None
     replaced_task_id: str = ""
+
+    @property
+    def reasons(self) -> frozenset[TaskReason]:
+        """The reasons that the status states."""
+        return parse_task_status(self.status)
 
     @property
     def name(self) -> str:

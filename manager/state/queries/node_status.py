@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
+from skep.api.reasons.nodes import NodeReason
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import (
     NodeAvailability,
@@ -79,7 +80,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
 
 def mark_disconnected(node: Node) -> Node:
     """Mark a node DISCONNECTED after it loses its session, unless another cause is recorded."""
-    if node.status.State != NodeState.READY and node.status.Message != LEADER_CHANGED_MESSAGE:
+    if node.status.State != NodeState.READY and NodeReason.LEADER_CHANGED not in node.reasons:
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=DISCONNECTED_MESSAGE)
     return replace(node, status=status)
@@ -95,12 +96,12 @@ def mark_unreachable(node: Node) -> Node:
 
 def is_unreachable(node: Node) -> bool:
     """Return whether the node is not down yet, but no other node can reach it."""
-    return node.status.Message in (UNREACHABLE_MESSAGE, LOST_AND_UNREACHABLE_MESSAGE)
+    return NodeReason.UNREACHABLE in node.reasons
 
 
 def is_disconnected(node: Node) -> bool:
     """Return whether the node has lost its session unexpectedly, and is not down yet."""
-    return node.status.Message in (DISCONNECTED_MESSAGE, UNREACHABLE_MESSAGE)
+    return NodeReason.DISCONNECTED in node.reasons
 
 
 def mark_down(node: Node, *, is_serving: bool = False) -> Node:
@@ -127,7 +128,7 @@ def mark_left(node: Node) -> Node:
 
 def has_left(node: Node) -> bool:
     """Return whether a node has announced that it has left the swarm."""
-    return node.status.Message == _LEFT_MESSAGE
+    return NodeReason.LEFT in node.reasons
 
 
 def mark_lost(node: Node) -> Node:
@@ -141,7 +142,7 @@ def mark_lost(node: Node) -> Node:
 
 def is_lost(node: Node) -> bool:
     """Return whether the node has timed out with many others, and is not marked down yet."""
-    return node.status.Message.startswith(LOST_MESSAGE)
+    return NodeReason.LOST in node.reasons
 
 
 def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
@@ -152,7 +153,7 @@ def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
 
 def is_marked_overloaded(node: Node) -> bool:
     """Return whether the node's message says that its manager is overloaded."""
-    return node.status.Message.startswith(OVERLOADED_MESSAGE)
+    return NodeReason.OVERLOADED in node.reasons
 
 
 def mark_mesh_error(node: Node, reason: str) -> Node:
@@ -201,9 +202,10 @@ def mark_unknown(node: Node) -> Node:
 def is_expected_to_reconnect(node: Node) -> bool:
     """Return whether a node is expected to reconnect after a restart or a lost session."""
     has_leader_changed = (
-        node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED_MESSAGE
+        node.status.State == NodeState.UNKNOWN and NodeReason.LEADER_CHANGED in node.reasons
     )
-    return has_leader_changed or is_paused(node) or node.status.Message == DISCONNECTED_MESSAGE
+    has_lost_only_session = is_disconnected(node) and not is_unreachable(node)
+    return has_leader_changed or is_paused(node) or has_lost_only_session
 
 
 def _replace_if_changed(node: Node, **changes: object) -> Node:
@@ -258,7 +260,7 @@ def is_offline(node: Node) -> bool:
     """Return whether a member has no session, other than for the moment after an election."""
     return (
         node.status.State != NodeState.READY
-        and node.status.Message not in (LEADER_CHANGED_MESSAGE, _LEFT_MESSAGE)
+        and node.reasons.isdisjoint((NodeReason.LEADER_CHANGED, NodeReason.LEFT))
         and bool(node.data_path_address)
     )
 

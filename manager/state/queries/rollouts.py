@@ -19,6 +19,7 @@ from manager.state.objects.service import Revision, Service
 from manager.state.queries.revisions import get_revision
 from skep.api.labels.table.rollouts import FULL_SET, MATCH_SHARE
 from skep.api.labels.tasks import with_task_labels
+from skep.api.reasons.updates import RolloutReason, UpdateReason, parse_update_message
 from skep.process.printable import sanitize_line
 
 _STACK_IMAGE_LABEL = "com.docker.stack.image"
@@ -85,8 +86,8 @@ def merge_revision_labels(service: Service, revision: Revision) -> dict[str, str
 
 def is_latest_update(service: Service, rollout: Rollout) -> bool:
     """Return whether a rollout belongs to the most recent update of its service."""
-    status = service.update_status
-    return not rollout.is_finished or (status is not None and status.Message == describe(rollout))
+    message = "" if service.update_status is None else service.update_status.Message
+    return not rollout.is_finished or UpdateReason.ROLLOUT_ENDED in parse_update_message(message)
 
 
 def describe(rollout: Rollout) -> str:
@@ -141,19 +142,21 @@ def _progress_key(rollout: Rollout) -> tuple[object, ...]:
 
 def is_planned_pause(rollout: Rollout) -> bool:
     """Return whether a rollout is paused at a gate or by a user."""
-    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(
-        (AWAITING_PROMOTION, MANUAL_PAUSE)
+    return rollout.state is RolloutState.PAUSED and not rollout.wait_reasons.isdisjoint(
+        (RolloutReason.AWAITING_PROMOTION, RolloutReason.MANUAL_PAUSE)
     )
 
 
 def is_paused_manually(rollout: Rollout) -> bool:
     """Return whether a user has paused a rollout."""
-    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(MANUAL_PAUSE)
+    return (
+        rollout.state is RolloutState.PAUSED and RolloutReason.MANUAL_PAUSE in rollout.wait_reasons
+    )
 
 
 def awaits_capacity(rollout: Rollout) -> bool:
     """Return whether a rollout is waiting because it has no replicas or too few nodes."""
-    return rollout.reason in (NO_REPLICAS, NO_NODES)
+    return RolloutReason.NO_CAPACITY in rollout.wait_reasons
 
 
 def is_halted(rollout: Rollout) -> bool:
@@ -163,10 +166,14 @@ def is_halted(rollout: Rollout) -> bool:
 
 def has_too_few_requests(rollout: Rollout) -> bool:
     """Return whether a rollout is paused because its step had too few requests."""
-    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(TOO_FEW_REQUESTS)
+    return (
+        rollout.state is RolloutState.PAUSED
+        and RolloutReason.TOO_FEW_REQUESTS in rollout.wait_reasons
+    )
 
 
 def format_pause_reason(rollout: Rollout, note: str) -> str:
     """Return the reason of a planned pause, followed by a note about its checks."""
-    reason = AWAITING_PROMOTION if rollout.reason.startswith(AWAITING_PROMOTION) else MANUAL_PAUSE
+    is_at_gate = RolloutReason.AWAITING_PROMOTION in rollout.wait_reasons
+    reason = AWAITING_PROMOTION if is_at_gate else MANUAL_PAUSE
     return sanitize_line(f"{reason}; {note}") if note else reason

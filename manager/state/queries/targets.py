@@ -10,7 +10,8 @@ from __future__ import annotations
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up, may_get_traffic
-from skep.api.types.tasks import UNHEALTHY, TaskState
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.tasks import TaskState
 
 
 def is_live_task(task: Task) -> bool:
@@ -23,7 +24,7 @@ def is_target(task: Task) -> bool:
     return (
         is_live_task(task)
         and task.status.State is TaskState.RUNNING
-        and task.status.Err != UNHEALTHY
+        and TaskReason.FAILS_HEALTH_CHECK not in task.reasons
         and task.desired_state <= TaskState.RUNNING
     )
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from skep.api.errors import SkepError
 from skep.api.labels.table.api_port import TLS, TLS_NAMES
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.api_port import STATUS_PATH, ApiPortState, ApiPortStatus, NodeApiPort
 from skep.api.types.nodes import Node
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
@@ -55,7 +56,7 @@ def set_labels(api: ApiClient, labels: Mapping[str, str], path: str = "/swarm") 
                 "POST", f"{path}/update", query={"version": stored["Version"]["Index"]}, body=spec
             )
         except ErrorResponse as error:
-            if "out of sequence" not in error.message or attempt == _MAX_UPDATE_ATTEMPTS:
+            if ErrorReason.OUT_OF_SEQUENCE not in error.reasons or attempt == _MAX_UPDATE_ATTEMPTS:
                 raise
         else:
             return

@@ -20,6 +20,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
+from skep.api.reasons.errors import parse_error_message
 from skep.client.connection.resolve import resolve_endpoint
 from skep.client.connection.stream import DaemonStream, suggest_tls_setting
 from skep.client.connection.token import build_token_headers
@@ -43,6 +44,7 @@ class ErrorResponse(SkepError):
     def __init__(self, message: str, http_status: int) -> None:
         super().__init__(message)
         self.http_status = http_status
+        self.reasons = parse_error_message(message)
 
 
 class RequestOptions(TypedDict, total=False):

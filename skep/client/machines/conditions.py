@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from skep.api.errors import SkepError
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.client.machines.plan import print_step
 from skep.client.waiting import is_transient
 
@@ -40,7 +41,8 @@ def wait_until(
         try:
             reason = explain()
         except SkepError as error:
-            if not is_transient(error) and "out of sequence" not in error.message:
+            is_outdated = ErrorReason.OUT_OF_SEQUENCE in parse_error_message(error.message)
+            if not is_transient(error) and not is_outdated:
                 raise
             reason = error.message
         if not reason:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from skep.api.errors import SkepError
+from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types.runs import RunTask
 from skep.api.types.tasks import TaskState
 from skep.client.exit_codes import ExitCode
@@ -67,7 +68,8 @@ def report_exit_code(task: RunTask) -> int:
     if task.ExitCode is not None:
         return task.ExitCode
     print_error(f"skep run: {task.Name}: {task.Err or 'it was stopped'}")
-    if "exec: " not in task.Err:
+    reasons = parse_task_error(task.Err)
+    if TaskReason.COMMAND_NOT_STARTED not in reasons:
         return ExitCode.RUN_FAILED
-    is_missing = "not found" in task.Err or "no such file" in task.Err
+    is_missing = TaskReason.COMMAND_NOT_FOUND in reasons
     return ExitCode.COMMAND_NOT_FOUND if is_missing else ExitCode.COMMAND_NOT_EXECUTABLE

@@ -8,6 +8,7 @@ from http import HTTPStatus
 from msgspec import Struct
 
 from skep.api.errors import Conflict, NotFound
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.tasks import Task, TaskState
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.objects import list_objects
@@ -57,7 +58,8 @@ def _find_container(api: ApiClient, target: str) -> Container:
         try:
             task = _choose_task(api, target)
         except ErrorResponse as service_error:
-            if "it is a service" in error.message:  # of another scope, so the advice cannot help
+            # A service of another scope, so the advice cannot help.
+            if ErrorReason.NAMES_A_SERVICE in error.reasons:
                 raise
             raise NotFound(f"{error.message}; {service_error.message}") from service_error
         return _inspect(api, task.ID)

@@ -13,6 +13,7 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_live_task, is_target
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.times import SECOND_NS
@@ -121,6 +122,6 @@ def _assess_slot(
         return StartProgress(f"{name} has failed: {failed[-1].status.Err}", has_failed)
     if last.status.State is TaskState.COMPLETE:
         return StartProgress("" if is_finished(last, now_ns) else f"{name} has exited")
-    if (error := last.status.Err) and not error.startswith("waits "):
+    if (error := last.status.Err) and TaskReason.WAITS not in last.reasons:
         return StartProgress(f"{name} waits: {error}")
     return StartProgress(f"{name} {error or 'starts'}")

@@ -25,6 +25,7 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Crash, CrashCause, CrashCount, Task
 from manager.state.queries.revisions import revisions_of
+from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.stacks import NAMESPACE_LABEL
@@ -72,7 +73,8 @@ def estimate_onset_ns(crashes: CrashCount) -> int:
 
 def describe_error(error: str, spec: TaskSpec) -> str:
     """Add the memory limit to the error of a task that ran out of memory."""
-    return f"{error} ({describe_memory_limit(spec)})" if OUT_OF_MEMORY in error else error
+    is_out_of_memory = TaskReason.OUT_OF_MEMORY in parse_task_error(error)
+    return f"{error} ({describe_memory_limit(spec)})" if is_out_of_memory else error
 
 
 def describe_memory_limit(spec: TaskSpec) -> str:

@@ -6,9 +6,10 @@ from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject, suggest_ps_command
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.tasks import CREDENTIALS_EXPIRED, TaskState
+from skep.api.types.tasks import TaskState
 
 
 def check_credentials(view: View, service: Service) -> list[Finding]:
@@ -22,7 +23,7 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     }
     errors_by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
     errors = [*errors_by_task.values()]
-    if expired := [error for error in errors if CREDENTIALS_EXPIRED in error]:
+    if expired := [e for e in errors if TaskReason.CREDENTIALS_EXPIRED in parse_task_error(e)]:
         level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
     elif errors:
         level = Level.WARNING

@@ -9,7 +9,7 @@ from manager.orchestrator.core.blocked_update import (
     get_blocked_reason,
     get_wait_reason,
 )
-from manager.orchestrator.core.updater import PAUSED_STATES, ROLLBACK_COMPLETED_MESSAGE
+from manager.orchestrator.core.updater import PAUSED_STATES
 from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
 from manager.rollouts.core.waits import describe_wait
 from manager.state.core.query import View
@@ -17,6 +17,7 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.rollouts import describe, is_halted, is_latest_update, is_paused_manually
+from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus
@@ -56,7 +57,7 @@ def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) ->
         yield subject.report(Level.ERROR, "update-paused", status.Message, ps_command)
     elif (
         status.State == UpdateState.ROLLBACK_COMPLETED
-        and status.Message != ROLLBACK_COMPLETED_MESSAGE
+        and UpdateReason.ROLLED_BACK_ON_REQUEST not in parse_update_message(status.Message)
         and is_recent(from_api_time(status.CompletedAt or ""), now_ns)
     ):
         message = f"the last update was rolled back: {status.Message}"

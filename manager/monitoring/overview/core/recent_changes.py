@@ -26,9 +26,10 @@ from manager.state.queries.node_status import is_unreachable, is_up, may_get_tra
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.secret_versions import T, get_kind_name, get_original_name, list_versions
 from manager.state.queries.stacks import list_revisions, list_services
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.contents import Cause
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
-from skep.api.types.tasks import NODE_RESTARTED, TaskState
+from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -230,7 +231,7 @@ def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, Caus
 
 def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:
     """Yield the events of a node that have affected one of its tasks."""
-    if task.status.Err.endswith(NODE_RESTARTED):
+    if TaskReason.NODE_RESTARTED in task.reasons:
         yield task.ended_ns, "restart"
     events = [(loss_ns, "loss")] if (loss_ns := get_loss_ns(node)) else []
     events += [(node.drain.started_ns, "drain")] if node.drain else []

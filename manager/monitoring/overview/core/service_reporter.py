@@ -11,9 +11,9 @@ from manager.monitoring.overview.core.recent_changes import WINDOW_NS, RecentCha
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types.node_health import TaskFault
 from skep.api.types.overview import Finding, FindingLevel
-from skep.api.types.tasks import OUT_OF_MEMORY
 from skep.process.times import to_api_time
 
 _LOCAL_REASONS: Final = tuple(TaskFault)
@@ -51,6 +51,6 @@ class ServiceReporter(Struct, frozen=True):
         finding = replace(finding, ServiceID=self.service.id, TaskID=task_id)
         if not started_ns:
             return finding
-        is_local = reason in _LOCAL_REASONS or OUT_OF_MEMORY in message
+        is_local = reason in _LOCAL_REASONS or TaskReason.OUT_OF_MEMORY in parse_task_error(message)
         after = self.changes.describe(self.service, started_ns, window_ns, is_local=is_local)
         return replace(finding, Since=to_api_time(started_ns), After=after)

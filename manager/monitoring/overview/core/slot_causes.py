@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from msgspec import Struct
@@ -10,7 +9,6 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core.crashes import describe_error
 from manager.orchestrator.claims.core.placement import (
-    WAITS_FOR_DATA,
     describe_serving,
     find_serving_task,
 )
@@ -23,8 +21,9 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.tasks import PULL_STALLED_PREFIX, UNHEALTHY, TaskState
+from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 SLOW_START_NS: Final = 5 * MINUTE_NS
@@ -34,7 +33,6 @@ DELAYED_START_NS: Final = 12 * SECOND_NS
 """Warn about a task that no node has accepted after this time. An image pull may take longer."""
 _START_REASONS: Final = ("starting", "start-delayed", "slow-start")
 # Task errors are plain text, so image errors are recognized by keyword.
-_IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
 _FAILED_STATES: Final = (TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE)
 
 
@@ -78,7 +76,7 @@ def explain_unfilled_slot(
 
 def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> UnfilledSlotCause:
     newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
-    waits_for_volume = newest.status.Err.startswith(WAITS_FOR_DATA)
+    waits_for_volume = TaskReason.WAITS_FOR_DATA in newest.reasons
     # A starting task waits for its data while a container outside the swarm can write to it.
     waits_on_node = waits_for_volume and newest.status.State is TaskState.STARTING
     if is_refused_by_scheduler(newest) or waits_on_node:
@@ -109,7 +107,7 @@ def _describe_start(view: View, newest: Task, now_ns: int) -> UnfilledSlotCause:
         return UnfilledSlotCause(
             "node-disconnected", "a task's node has lost its connection to the leader"
         )
-    if PULL_STALLED_PREFIX in newest.status.Err:
+    if TaskReason.PULL_STALLED in newest.reasons:
         return UnfilledSlotCause("image", f"a task {newest.status.Err}")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
     waited_ns = now_ns - max(newest.meta.created_ns, newest.start_ns)
@@ -129,9 +127,9 @@ def _describe_start(view: View, newest: Task, now_ns: int) -> UnfilledSlotCause:
 def _describe_failure(task: Task, prefix: str, reason: str) -> UnfilledSlotCause:
     error = describe_error(task.status.Err, task.spec) or "the container exited with 0"
     container = task.status.ContainerStatus
-    if UNHEALTHY in error:
+    if TaskReason.UNHEALTHY in task.reasons:
         return UnfilledSlotCause("unhealthy", f"{prefix}: {error}", log_task_id=task.id)
     if task.status.State is TaskState.REJECTED or container is None or not container.ContainerID:
-        reason = "image" if _IMAGE_ERROR.search(error) else "rejected"
+        reason = "image" if TaskReason.IMAGE_UNAVAILABLE in task.reasons else "rejected"
         return UnfilledSlotCause(reason, f"a task cannot start: {error}")
     return UnfilledSlotCause(reason, f"{prefix}: {error}", log_task_id=task.id)

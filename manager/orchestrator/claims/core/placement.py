@@ -36,8 +36,6 @@ from skep.api.types.claims import describe_data
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 
-WAITS_FOR_DATA: Final = ("waits for the volume ", "waits for the folder ", "waits for its volume")
-"""Prefixes of the status messages of tasks that wait for their data."""
 _MAX_CLAIMS_IN_MESSAGE: Final = 20
 
 

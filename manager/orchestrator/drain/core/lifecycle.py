@@ -23,9 +23,10 @@ from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
 from manager.state.queries.node_status import is_up
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.cluster_volumes import PublishState
 from skep.api.types.nodes import DrainRequest, DrainState, NodeAvailability
-from skep.api.types.tasks import UNHEALTHY, TaskState
+from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 
 DEFAULT_DEADLINE_NS: Final = 5 * MINUTE_NS
@@ -138,7 +139,9 @@ def may_stay_during_drain(task: Task, node: Node | None) -> bool:
 
 def is_healthy(task: Task) -> bool:
     """Return whether a task is running, and passes its health check if it has one."""
-    return task.status.State is TaskState.RUNNING and task.status.Err != UNHEALTHY
+    return (
+        task.status.State is TaskState.RUNNING and TaskReason.FAILS_HEALTH_CHECK not in task.reasons
+    )
 
 
 def is_drain_replacement(task: Task, slot: Iterable[Task], nodes: Mapping[str, Node]) -> bool:

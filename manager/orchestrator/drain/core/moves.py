@@ -25,10 +25,10 @@ from manager.orchestrator.drain.core.budget import (
     is_available,
 )
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
-from manager.scheduler.core.filters import mentions_partitioned_node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_expected_to_reconnect, is_temporarily_down
 from manager.state.queries.task_state import is_refused_by_scheduler
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
@@ -140,7 +140,7 @@ def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # started by `docker node update`
         return False
-    if mentions_partitioned_node(new.status.Err):  # the other tasks may be unreachable too
+    if TaskReason.NODE_PARTITIONED in new.reasons:  # the other tasks may be unreachable too
         return True
     if not draft.view.has_new_defaults:
         return _fits_elsewhere(draft, old) and not _has_available_task_elsewhere(draft)

@@ -14,9 +14,9 @@ from msgspec import Struct
 
 from skep.api.behavior_changes import DOCTOR_EXPIRY
 from skep.api.errors import SkepError
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.types.gateway import GatewayStatus
 from skep.api.types.overview import Finding, FindingLevel, Overview
-from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
 from skep.client.command import Command, UsageError
 from skep.client.command_table import import_node_module
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
@@ -125,7 +125,8 @@ def _diagnose(api: ApiClient) -> list[str]:
     else:
         problems = _run_probe("disk", _diagnose_data_root, api, info.DockerRootDir)
         problems += diagnose_node(info.Swarm)
-        if info.Swarm.ControlAvailable and info.Swarm.Error != MANAGER_TIMEOUT_MESSAGE:
+        is_silent = ErrorReason.MANAGER_TIMEOUT in parse_error_message(info.Swarm.Error)
+        if info.Swarm.ControlAvailable and not is_silent:
             problems += _run_probe("managers", _diagnose_cluster, api)
     problems += _run_probe("network", _diagnose_networks, api)
     try:

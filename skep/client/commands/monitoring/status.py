@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from skep.api.behavior_changes import FINDING_DETAILS
 from skep.api.errors import SkepError
-from skep.api.swarm_errors import ManagerRequired
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.overview import MANAGER_SILENT, MAX_NAMED_FINDINGS, Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.command import Command
@@ -93,7 +93,7 @@ def _fetch_overview(api: ApiClient) -> Overview:
             raise
         local_problems = get_local_problems()
         if not local_problems or not any(f.Level is Level.ERROR for f in local_problems):
-            if error.message != ManagerRequired().message:
+            if ErrorReason.NOT_A_MANAGER not in error.reasons:
                 raise
             raise SkepError(f"{error.message}\n{_describe_worker(local_problems)}") from error
         print_error(f"skep status: {error.message}")

@@ -11,6 +11,7 @@ from typing import Any, NoReturn, get_args
 from skep.api.behavior_changes import TOP_TRAFFIC
 from skep.api.errors import InvalidArgument, SkepError, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.types.cluster_stats import (
     MAX_DAY_PAGE_SIZE,
     MAX_HISTORY_PAGE_SIZE,
@@ -206,7 +207,7 @@ def _fetch_http_services(api: ApiClient, query: dict[str, Any]) -> StatsPage[Ser
     try:
         return api.get("/cluster/stats/services", StatsPage[ServiceStats], query=query)
     except SkepError as error:
-        if "cannot sort by" not in error.message:
+        if ErrorReason.UNKNOWN_SORT_KEY not in parse_error_message(error.message):
             raise
         raise Unsupported("the leader counts no requests: upgrade the managers to 0.4.0") from error
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, PermissionDenied, Unsupported
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.access import AccessDecision
 from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
 from skep.api.types.nodes import DrainRequest, DrainState, DrainStatus, Node, NodeAvailability
@@ -196,7 +197,7 @@ def start_drain(api: ApiClient, node: Node, request: DrainRequest) -> DrainStatu
     try:
         return api.post(api_path("nodes", node.ID, "drain"), DrainStatus, body=request)
     except ErrorResponse as error:
-        if error.http_status != 404 or node.ID in error.message:
+        if error.http_status != 404 or ErrorReason.NO_SUCH_NODE in error.reasons:
             raise
         raise Unsupported(
             "this manager is too old for `skep node drain`: upgrade it, or use "

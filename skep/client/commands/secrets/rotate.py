@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from skep.api.behavior_changes import ROTATION_GATES, ROTATION_WAITS
 from skep.api.errors import InvalidArgument
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.contents import (
     ContentVersion,
     PlannedUpdate,
@@ -232,7 +233,7 @@ def _poll(
     try:
         status = api.get(api_path(f"{kind}s", version_id, "rotation"), RotationStatus)
     except ErrorResponse as error:
-        if not error.message.startswith("page not found"):
+        if ErrorReason.NO_ROUTE not in error.reasons:
             raise
         progress.warn("the manager is too old to report the result: see `skep rollout status`")
         return ExitCode.OK

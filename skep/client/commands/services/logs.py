@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from skep.api.errors import NotFound
 from skep.api.ids import short_id
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.logs import StackLogLine
 from skep.api.types.services import Service
 from skep.api.types.tasks import Task, TaskSpec
@@ -77,7 +78,7 @@ def _read_target(
         yield from read_lines(api, args, api_path("cluster", "kept-logs", ref, "lines"))
     except ErrorResponse as error:
         # A manager before 0.4.0 lacks the route, and says so in other words.
-        if error.http_status != HTTPStatus.NOT_FOUND or error.message.startswith("no such task"):
+        if error.http_status != HTTPStatus.NOT_FOUND or ErrorReason.NO_SUCH_TASK in error.reasons:
             raise
         raise NotFound(f"no such task or service: {args.target}") from error
 

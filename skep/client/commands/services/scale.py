@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from skep.api.errors import InvalidArgument, strip_rpc_prefix
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.services import Service, ServiceUpdateResponse
 from skep.api.types.tasks import Task, TaskState
 from skep.client.command import Command
@@ -89,7 +90,7 @@ def _set_count(api: ApiClient, ref: str, count: int) -> _ScaleWatch:
             response = api.post(path, ServiceUpdateResponse, query=query, body=document["Spec"])
         except ErrorResponse as error:
             attempts += 1
-            if "update out of sequence" not in error.message or attempts == _MAX_ATTEMPTS:
+            if ErrorReason.OUT_OF_SEQUENCE not in error.reasons or attempts == _MAX_ATTEMPTS:
                 raise
         else:
             print_warnings(response.Warnings or ())

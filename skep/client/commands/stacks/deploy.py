@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from skep.api.behavior_changes import STACK_BUILDS
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.table.http import HTTP_CERTIFICATE
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.gateway import GatewayStatus
 from skep.api.types.stacks import (
     DEFAULT_DEADLINE_NS,
@@ -378,7 +379,7 @@ def _check_reachable(api: ApiClient, stack: str) -> None:
     try:
         api.call("GET", api_path("stacks", stack, "revisions"))
     except ErrorResponse as error:
-        if error.message != f"stack {stack} not found":
+        if ErrorReason.NO_SUCH_STACK not in error.reasons:
             raise
 
 

@@ -16,6 +16,7 @@ import msgspec
 
 from skep.api.behavior_changes import VOLUME_HOMES
 from skep.api.errors import SkepError
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
@@ -99,7 +100,7 @@ def _is_stack_missing(api: ApiClient, stack: str) -> bool:
     try:
         api.call("GET", api_path("stacks", stack))
     except ErrorResponse as error:
-        return error.message == f"stack {stack} not found"
+        return ErrorReason.NO_SUCH_STACK in error.reasons
     return False
 
 

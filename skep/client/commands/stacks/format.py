@@ -9,8 +9,8 @@ from itertools import groupby
 
 from skep.api.access.redaction import HIDDEN
 from skep.api.labels.table.services import BUILT_FROM
+from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.stacks import (
-    ABORTED_BY,
     IMAGE_LABEL,
     DeployPhase,
     DeployState,
@@ -111,7 +111,8 @@ def format_phases(phases: Sequence[PlannedPhase]) -> Iterator[str]:
 
 def format_state(stack: str, revision: StackHistoryEntry) -> str:
     """Return the state of a revision, as the start of a sentence."""
-    phrases = _ABORTED_STATE_PHRASES if revision.Reason.startswith(ABORTED_BY) else _STATE_PHRASES
+    is_aborted = DeployReason.ABORTED in parse_deploy_reason(revision.Reason)
+    phrases = _ABORTED_STATE_PHRASES if is_aborted else _STATE_PHRASES
     text = f"Revision {revision.Number} of stack {stack} {phrases[revision.State]}"
     has_phase = revision.State is DeployState.DEPLOYING and revision.Phase
     return f"{text} (phase {revision.Phase})" if has_phase else text

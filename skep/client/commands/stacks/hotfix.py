@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import re
 import time
 from collections.abc import Callable
 from functools import partial
 
 from msgspec.structs import replace
 
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.types.stacks import StackDeployRequest, StackDeployResponse, StackPlan, StackStatus
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.exit_codes import ExitCode
@@ -17,7 +17,6 @@ from skep.client.output.progress import Progress
 from skep.client.waiting import wait
 
 # Matches the error for a stack with a deploy in progress. Release 0.3.0 uses the same text.
-_IN_PROGRESS = re.compile(r"revision \d+ of stack \S+ is still [^:]+")
 _MIN_TIMEOUT_S = 0.001
 
 
@@ -46,10 +45,12 @@ def apply_hotfix_flags(request: StackDeployRequest, args: argparse.Namespace) ->
 
 def downgrade_busy_error(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
     """Downgrade a plan's "deploy in progress" error to a warning under --queue or --replace."""
-    busy_match = _IN_PROGRESS.match(plan.Errors[0]) if plan.Errors else None
-    if busy_match is None or not (args.queue or args.replace):
+    error = plan.Errors[0] if plan.Errors else ""
+    is_busy = ErrorReason.DEPLOY_IN_PROGRESS in parse_error_message(error)
+    if not is_busy or not (args.queue or args.replace):
         return plan
-    warning = f"{busy_match[0]}: the deploy would wait for that, and its changes may then be others"
+    reason = error.partition(":")[0]  # without the advice
+    warning = f"{reason}: the deploy would wait for that, and its changes may then be others"
     return replace(plan, Errors=plan.Errors[1:], Warnings=[warning, *plan.Warnings])
 
 
@@ -68,11 +69,11 @@ def send_when_idle(
         try:
             return send()
         except ErrorResponse as error:
-            busy_match = _IN_PROGRESS.match(error.message)
-            if busy_match is None or not may_wait:
+            if ErrorReason.DEPLOY_IN_PROGRESS not in error.reasons or not may_wait:
                 raise
+            reason = error.message.partition(":")[0]  # without the advice
         started_s = time.monotonic()
-        poll = partial(_poll, api, stack, busy_match[0], old_status if args.replace else None)
+        poll = partial(_poll, api, stack, reason, old_status if args.replace else None)
         exit_code = wait(args, poll, on_timeout="this deploy has not started, and will not")
         if exit_code is not ExitCode.OK:
             return exit_code

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 
 from skep.api.errors import Unsupported
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.command import Command
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations
@@ -20,7 +21,7 @@ def start_moves(
     try:
         moves = api.post("/cluster/volume-moves", list[VolumeOperationStatus], body=request)
     except ErrorResponse as error:
-        if error.http_status == 404 and error.message == "page not found":
+        if error.http_status == 404 and ErrorReason.NO_ROUTE in error.reasons:
             raise Unsupported("this manager is too old to move volumes: upgrade it") from error
         raise
     if not (args.quiet or args.detach) or request.DryRun:

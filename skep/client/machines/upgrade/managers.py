@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from msgspec import Struct
 
 from skep.api.errors import SkepError
+from skep.api.reasons.errors import ErrorReason
 from skep.api.types.nodes import Node
 from skep.api.types.services import Service, UpdateState
 from skep.api.types.stacks import DeployState
@@ -21,7 +22,6 @@ from skep.client.waiting import is_transient
 T = TypeVar("T")
 
 _MAX_UPDATE_ATTEMPTS = 10
-_STALE_VERSION = "update out of sequence"
 
 
 class _HasState(Struct, frozen=True):
@@ -65,7 +65,7 @@ class Managers:
             try:
                 return self.call(lambda api: _update_spec(api, change))
             except ErrorResponse as error:
-                if _STALE_VERSION not in error.message:
+                if ErrorReason.OUT_OF_SEQUENCE not in error.reasons:
                     raise
         return self.call(lambda api: _update_spec(api, change))
 
