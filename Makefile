@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-changed test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-debian13 test-vm lint type format protos sim bench bench-peers bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
+.PHONY: help up cluster down upgrade test test-all test-changed test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-debian13 test-vm lint type format protos sim sim-raft bench bench-peers bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -137,7 +137,6 @@ docs: site-tools ## build the manual as a site with search; open build/site/inde
 protos: environment ## generate the protobuf message classes
 	packaging/protos.sh
 
-.PHONY: sim-raft
 sim: environment ## a whole cluster under seeded faults; SEEDS=1000 FIRST=1 ARGS=--help
 	$(BIN)/python -m tests.sim.cluster --seeds $(or $(SEEDS),1000) --first $(or $(FIRST),1) $(ARGS)
 
