@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from manager.raft.core.errors import ProposalDropped
+from manager.raft.core.errors import ChangePending, ProposalDropped
 from manager.raft.core.messages import NONE, ConfChange, ConfChangeKind, ConfChangeSingle
 from manager.raft.core.raft import Raft
 from manager.raft.core.status import PeerStatus, ProgressState
@@ -120,7 +120,7 @@ class MembershipManager:
         A leader asked to remove itself transfers leadership and raises NotLeader. Otherwise, in a
         two-member cluster, the remaining member might never learn that it is the only voter.
         Errors:  QuorumLoss if too few of the remaining voters are reachable;
-                 NotLeader, NotDone, OutcomeUnknown, Conflict while another change is under way.
+                 NotLeader, NotDone, also while another change is under way; OutcomeUnknown.
         """
         if not self._leadership.state.is_ready_leader:
             raise NotLeader
@@ -215,7 +215,7 @@ class MembershipManager:
     async def _propose(self, change: ConfChange) -> None:
         try:
             entry_id = self._raft.propose_conf_change(change)
-        except ProposalDropped as error:
+        except (ProposalDropped, ChangePending) as error:
             raise NotDone(error.message) from error
         assert entry_id is not None, "proposals are not forwarded"
         self._wake()

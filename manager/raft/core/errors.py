@@ -28,6 +28,10 @@ class ChangeRefused(Conflict):
         self.reason = reason
 
 
+class ChangePending(ChangeRefused):
+    """An earlier conf change has not been applied yet."""
+
+
 class MessageRefused(InvalidArgument):
     """The message is malformed or misrouted; the state has not changed."""
 

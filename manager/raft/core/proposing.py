@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from manager.raft.core import members
-from manager.raft.core.errors import ChangeRefused, ProposalDropped, ProposalTooLarge
+from manager.raft.core.errors import ChangePending, ChangeRefused, ProposalDropped, ProposalTooLarge
 from manager.raft.core.messages import (
     NONE,
     ConfChange,
@@ -47,7 +47,7 @@ def check_size(state: RaftState, proposals: tuple[Entry, ...]) -> None:
 def check_conf_change(state: RaftState, change: ConfChange) -> None:
     """Reject a conf change that is invalid in the current state. Errors: ChangeRefused."""
     if state.pending_conf_index > state.log.applied:
-        raise ChangeRefused(
+        raise ChangePending(
             "another change of membership is in progress "
             f"(index {state.pending_conf_index}, applied {state.log.applied})"
         )

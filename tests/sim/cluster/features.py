@@ -75,6 +75,7 @@ def _create_overlay(context: NodeContext, machine: Machine) -> Hooks:
         machine.plane, context.clock, lambda: node.node_id, lambda: node.data_path_address, journal
     )
     monitor = context.get(HealthMonitor)
+    monitor.set_path_source(machine.list_broken_paths)
     monitor.add_problem_source("the overlay networks", sync.list_problems)
     monitor.add_problem_source("the networks' start", sync.list_startup_problems)
     return overlay.build_hooks(context.add(sync), context.get(WireGuardSync), lambda _message: None)

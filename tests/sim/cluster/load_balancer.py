@@ -26,6 +26,14 @@ class SimulatedPlane(FakeOverlayPlane):
             if weight
         }
 
+    def list_shared_networks(self, node_id: str) -> tuple[str, ...]:
+        """Return the networks on which this machine knows an endpoint of another node."""
+        return tuple(
+            network.network_id
+            for network in self._state.to_update().networks
+            if any(member.node_id == node_id for member in network.members)
+        )
+
     async def apply(self, update: NetworkUpdate, node_id: str) -> None:
         self._state.add(OverlayUpdate(networks=(update,)))
         self.has_sandboxes = True

@@ -9,6 +9,7 @@ from random import Random
 from types import SimpleNamespace
 
 from agent.swarm.ports.manager import ManagerArguments
+from skep.api.types.node_health import BrokenPath, PathFault
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.task_files import FakeTaskFiles
 from tests.fakes.wireguard_device import FakeWireGuardDevice
@@ -22,6 +23,7 @@ from tests.sim.cluster.scheduler import Process
 from tests.sim.cluster.supervisor import FaultySupervisor
 from tests.sim.cluster.world import World
 
+_VXLAN_PORT = 4789
 _RESTART_S = 1.0  # RestartSec in the systemd unit
 
 
@@ -77,6 +79,23 @@ class Machine:
         if self.manager is not None and self.manager.is_serving:
             supervisors.append(self.manager.components.supervisor)
         return [(supervisor, name) for supervisor in supervisors for name in supervisor.running]
+
+    def list_broken_paths(self) -> list[BrokenPath]:
+        """Return the result of the engine's probes of its peers."""
+        network, addresses = self._world.network, self._world.addresses_by_node_id
+        addresses[self.node.node_id] = self.address
+        return [
+            BrokenPath(
+                node_id=node_id,
+                address=address,
+                fault=PathFault.SILENT,
+                port=_VXLAN_PORT,
+                network_ids=network_ids,
+            )
+            for node_id, address in addresses.items()
+            if not network.can_talk(self.address, address)
+            and (network_ids := self.plane.list_shared_networks(node_id))
+        ]
 
     def describe(self):
         """Return the fields of `docker info` that a node reports."""

@@ -13,7 +13,7 @@ from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS, jump_clock
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
-from tests.sim.cluster.shop import Shop
+from tests.sim.cluster.shop import DATABASE, Shop
 from tests.sim.cluster.world import World
 
 DURATION_S = 120.0
@@ -101,9 +101,10 @@ class Schedule:
         await self._wait_converged()
 
     async def _strike(self, kind: str, duration_s: float) -> None:
-        leader, machine = self._cluster.leader, self._random.choice(self._cluster.machines)
-        if leader is not None and self._random.random() < 0.3:
-            machine = leader
+        """Strike a machine, more likely the leader or the node of the database."""
+        cluster = self._cluster
+        favourites = [cluster.leader, *(machine for machine, _ in cluster.list_running(DATABASE))]
+        machine = self._random.choice([*cluster.machines, *3 * [*filter(None, favourites)]])
         self._trace.add("fault", kind, f"on {machine} for {duration_s} s")
         await self._faults[kind](self._cluster, machine, duration_s)
         self._trace.add("fault", f"{kind} ends", f"on {machine}")

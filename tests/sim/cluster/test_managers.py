@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError
+from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.world import wait_until
 
@@ -102,3 +103,17 @@ async def test_manager_that_missed_a_promotion_follows_the_promoted_node(cluster
     await asyncio.sleep(15)
 
     assert await list_configs(cluster, absent) == ["missed"]
+
+
+@simulated(managers=1, workers=1)
+async def test_joining_manager_waits_for_an_earlier_change_of_membership(cluster):
+    leader, promoted, failures = cluster["m1"], cluster["w1"], []
+    promoted.on_failure = lambda _machine, failure: failures.append(failure)
+    await cluster.update_node(promoted, Role="manager")
+    assert await wait_until(lambda: promoted.manager, 5, step_s=0.01)
+    await asyncio.sleep(0.9)
+
+    await faults.break_disk(DiskState.HUNG, cluster, leader, 15)
+
+    assert await wait_until(lambda: cluster.count_voters() == 2, 20)
+    assert failures == []

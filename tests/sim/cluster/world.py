@@ -37,6 +37,7 @@ class World:
         self.kernel = Process(self.scheduler, "kernel", self.now_ns)
         self.network = Network(self.kernel, Random(self.random.random()))
         self.directory = Path()
+        self.addresses_by_node_id: dict[str, str] = {}
         self._user = Process(self.scheduler, "user", self.now_ns)
         self._violation = self._user.create_future()
 
