@@ -78,7 +78,7 @@ async def bootstrap(
         return await _init_cluster(state, options, init_config, issuer)
     identity = await state.identity()
     local_member = MemberAddress(identity.node_id, options.advertise)
-    if options.join:
+    if options.join and not await state.has_log():
         unlock_key = None
         if not state.keys.is_open:
             credentials = await state.unencrypted_credentials()

@@ -26,7 +26,7 @@ _PORT_LIMIT = 65536
 class ManagerOptions:
     """Where a manager keeps its state, where it serves, and how it starts.
 
-    join:              addresses of managers to join through; empty if already a cluster member.
+    join:              addresses of managers to join through, unless this one is a member already.
     peers:             in standalone mode, the addresses of all managers, including this manager.
                        The first peer may create the cluster; see standalone/bootstrap.py.
     init_config_file:  the file with the `InitConfig` of a standalone manager (`--orders`).

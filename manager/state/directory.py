@@ -176,14 +176,15 @@ class StateDirectory:
     async def create_member(
         self, local_member: MemberAddress, unlock_key: bytes | None
     ) -> OpenedRaftLog:
-        """Create keys and an empty log for a joining manager, unless they exist."""
-        if not await self._log_files.exists(self._raft_path):
-            with suppress(FileExistsError):
-                await finish_in_thread(self.keys.create, unlock_key)
-            storage, stored = await self._create_log()
-        else:
-            storage, stored = await self._log_files.open(self._raft_path, self.cipher)
-        return OpenedRaftLog(storage, stored, local_member, is_joining=stored.is_empty)
+        """Create an empty log for a joining manager, and its keys unless they exist."""
+        with suppress(FileExistsError):
+            await finish_in_thread(self.keys.create, unlock_key)
+        storage, stored = await self._create_log()
+        return OpenedRaftLog(storage, stored, local_member, is_joining=True)
+
+    async def has_log(self) -> bool:
+        """Return whether a log exists, even if it is empty or damaged."""
+        return await self._log_files.exists(self._raft_path)
 
     async def open(self, local_member: MemberAddress, *, force: bool = False) -> OpenedRaftLog:
         """Open an existing member's log.
@@ -210,8 +211,5 @@ class StateDirectory:
         return await self._log_files.open(self._raft_path, self.cipher)
 
     async def _check_unused(self) -> None:
-        if (
-            await self._log_files.exists(self._raft_path)
-            or self.directory.joinpath(KEY_FILE).exists()
-        ):
+        if await self.has_log() or self.directory.joinpath(KEY_FILE).exists():
             raise Conflict(f"{self.directory} holds the state of a manager already")

@@ -21,7 +21,7 @@ class ManagerArguments:
     """The arguments with which a manager is started.
 
     `init` is the JSON input that creates a new cluster, and `join` lists managers of a cluster to
-    join. If neither is set, the manager resumes from `state_dir`; with `force_new_cluster`, it
+    join. A manager that is already a member resumes from `state_dir`; with `force_new_cluster`, it
     resumes as the only manager.
     """
 

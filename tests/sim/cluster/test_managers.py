@@ -117,3 +117,15 @@ async def test_joining_manager_waits_for_an_earlier_change_of_membership(cluster
 
     assert await wait_until(lambda: cluster.count_voters() == 2, 20)
     assert failures == []
+
+
+@simulated(managers=1, workers=1)
+async def test_promotion_is_completed_after_a_power_cut_between_its_log_and_its_join(cluster):
+    promoted = cluster["w1"]
+    await cluster.update_node(promoted, Role="manager")
+    assert await wait_until((promoted.data_root / "swarm/raft.db").exists, 5, step_s=0.0001)
+
+    await faults.cut_power(cluster, promoted, 1)
+
+    assert await wait_until(lambda: cluster.count_voters() == 2, 30)
+    assert promoted in cluster.list_managers()

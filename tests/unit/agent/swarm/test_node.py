@@ -188,9 +188,7 @@ async def test_demotion_stops_manager_and_deletes_its_state() -> None:
 
     async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        assert [arguments.join for arguments, _ in harness.launcher.launched] == [()], (
-            "it has its log"
-        )
+        assert [arguments.join for arguments, _ in harness.launcher.launched] == [(REMOTE,)]
         harness.leader.messages.put_nowait(session_message(role=WORKER))
 
         await step_until(lambda: "clear manager" in harness.file.history)
