@@ -12,7 +12,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
-from tests.sim.cluster.oracle import DEFAULT_RULES, KNOWN_FAULTS, Rule
+from tests.sim.cluster.oracle import DEFAULT_RULES, KNOWN_FAULT, KNOWN_FAULTS, Rule
 from tests.sim.cluster.schedule import DURATION_S, Schedule
 from tests.sim.cluster.world import World
 
@@ -36,6 +36,8 @@ def run_seed(options: argparse.Namespace, seed: int) -> Outcome:
         failure = "".join(traceback.format_exception(error, limit=-6))
     steps = world.trace.steps
     summary = f"seed {seed}: {len(steps)} steps, trace {world.trace.compute_digest()}"
+    known_faults = sorted({step.details for step in steps if step.event == KNOWN_FAULT})
+    summary += "".join(f", known fault {name}" for name in known_faults)
     if options.trace:
         summary = "\n".join((*map(str, steps), summary))
     gc.collect()
@@ -51,7 +53,7 @@ def _parse_options() -> argparse.Namespace:
     add("--rest", type=float, default=0, help="simulated seconds between two episodes")
     add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
     known = sorted(rule.name for rule in KNOWN_FAULTS)
-    add("--check", action="append", default=[], choices=known, help="also check a broken rule")
+    add("--check", action="append", default=[], choices=known, help="fail on a known fault too")
     add("--trace", action="store_true", help="print all steps")
     add("--keep-going", action="store_true", help="do not stop at the first failure")
     return parser.parse_args()

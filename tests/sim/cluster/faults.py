@@ -63,7 +63,7 @@ async def _cut_power(machines: list[Machine], duration_s: float, cluster: Cluste
     await asyncio.sleep(duration_s)
     for machine in cluster.world.random.sample(machines, len(machines)):
         machine.power_on()
-        await asyncio.sleep(cluster.world.random.expovariate(0.2))
+        await asyncio.sleep(cluster.world.random.choice((0, 0.5, 2, 20)))
 
 
 async def isolate(cluster: Cluster, machine: Machine, duration_s: float) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from enum import StrEnum
 
+from skep.api.types.overview import FindingLevel, Overview
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.machine import Machine
@@ -25,7 +26,7 @@ class Rule(StrEnum):
     DATABASE_STAYS = "only a drain of its node stops a database"
     RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
     ONE_MIGRATION = "one migration runs at a time"
-    STATUS_IS_TRUE = "status is clean only while the application runs"
+    STATUS_IS_TRUE = "status has an error, or names each service that does not run"
     NO_LOST_REQUEST = "without faults, no request is lost"
     CONTAINERS_STAY = "a short fault of the control plane stops no container"
     PROCESSES_STAY = "a daemon or a manager fails only with its disk"
@@ -36,7 +37,8 @@ class Rule(StrEnum):
 KNOWN_FAULTS = frozenset(
     {Rule.RESTART_KEEPS_DATA, Rule.ONE_MIGRATION, Rule.STATUS_IS_TRUE, Rule.ANY_CLOCK}
 )
-"""The rules that Skep still breaks. They are checked only on request."""
+"""The rules that Skep still breaks. A run only notes that, unless it is asked to check them."""
+KNOWN_FAULT = "known fault"
 DEFAULT_RULES = frozenset(Rule) - KNOWN_FAULTS
 _TEMPORARY_RULES = frozenset({Rule.NO_LOST_REQUEST, Rule.CONTAINERS_STAY})
 
@@ -71,17 +73,25 @@ class Oracle:
         """End the run, if the rule is checked now."""
         if rule in self._rules and rule not in self._suspended:
             self._cluster.world.fail(rule, details)
+        elif rule in KNOWN_FAULTS:
+            self._cluster.world.trace.add("oracle", KNOWN_FAULT, rule.name)
 
     async def watch_status(self) -> None:
         """Ask for the status whenever a service has had no container for a while."""
-        while Rule.STATUS_IS_TRUE in self._rules:
+        while True:
             await asyncio.sleep(_STATUS_INTERVAL_S)
             if self._list_stopped_services():
                 with suppress(ApiError):
                     overview = await self._cluster.read_overview()
-                    is_clean = not (overview.Problems or overview.Changes or overview.IsStale)
-                    if is_clean and (stopped := self._list_stopped_services()):
-                        self.report(Rule.STATUS_IS_TRUE, f"no container of {stopped} runs")
+                    self._check_status(overview)
+
+    def _check_status(self, overview: Overview) -> None:
+        findings = (*overview.Problems, *overview.Changes)
+        if overview.IsStale or any(finding.Level is FindingLevel.ERROR for finding in findings):
+            return
+        for service in self._list_stopped_services():
+            if not any(finding.Name == service for finding in findings):
+                self.report(Rule.STATUS_IS_TRUE, f"no container of {service} runs")
 
     def _list_stopped_services(self) -> list[str]:
         noticed_s = self._cluster.world.scheduler.now_s - _NOTICE_S

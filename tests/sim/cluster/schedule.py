@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Collection
 from contextlib import suppress
 
-from skep.process.tasks import wait_first, wait_forever
+from skep.process.tasks import wait_first
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS, jump_clock
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
-from tests.sim.cluster.shop import DATABASE, Shop
+from tests.sim.cluster.shop import DATABASE, MIGRATION, Shop
 from tests.sim.cluster.world import World
 
 DURATION_S = 120.0
@@ -56,11 +56,7 @@ class Schedule:
         await self._cluster.start({"Raft": pace | self._random.choice(({}, _SHORT_LOG))})
         await self._shop.install()
         await self._wait_converged()
-        await wait_first(self._run_episodes(), self._watch_status())
-
-    async def _watch_status(self) -> None:
-        await self._oracle.watch_status()
-        await wait_forever()
+        await wait_first(self._run_episodes(), self._oracle.watch_status())
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()
@@ -101,9 +97,10 @@ class Schedule:
         await self._wait_converged()
 
     async def _strike(self, kind: str, duration_s: float) -> None:
-        """Strike a machine, more likely the leader or the node of the database."""
+        """Strike a machine; prefer the leader, and the nodes of the database and the migration."""
         cluster = self._cluster
-        favourites = [cluster.leader, *(machine for machine, _ in cluster.list_running(DATABASE))]
+        critical = cluster.list_running(DATABASE) + cluster.list_running(MIGRATION)
+        favourites = [cluster.leader, *(machine for machine, _ in critical)]
         machine = self._random.choice([*cluster.machines, *3 * [*filter(None, favourites)]])
         self._trace.add("fault", kind, f"on {machine} for {duration_s} s")
         await self._faults[kind](self._cluster, machine, duration_s)
@@ -112,7 +109,7 @@ class Schedule:
     async def _run_command(self) -> None:
         random, shop = self._random, self._shop
         commands = (
-            lambda: shop.deploy(replicas=random.randint(1, 5), migration_s=random.choice((1, 40))),
+            lambda: shop.deploy(replicas=random.randint(1, 5), migration_s=random.choice((1, 60))),
             lambda: shop.deploy(random.choice((CRASHING, MISSING))),
             shop.roll_back,
             shop.rotate_secret,

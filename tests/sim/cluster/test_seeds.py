@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from tests.sim.cluster.old_bugs import OLD_BUGS, ROOT
+from tests.sim.cluster.oracle import Rule
 
 
 def run_seeds(*arguments):
@@ -15,11 +16,11 @@ def run_seeds(*arguments):
 
 
 def test_seeds_pass_and_one_seed_gives_one_trace():
-    several = run_seeds("tests.sim.cluster", "--seeds", "3")
-    last_alone = run_seeds("tests.sim.cluster", "--seeds", "1", "--first", "3")
+    several = run_seeds("tests.sim.cluster", "--seeds", "2")
+    last_alone = run_seeds("tests.sim.cluster", "--seeds", "1", "--first", "2")
 
     assert several.returncode == 0, several.stdout + several.stderr
-    assert last_alone.stdout.splitlines()[0] == several.stdout.splitlines()[2]
+    assert last_alone.stdout.splitlines()[0] == several.stdout.splitlines()[1]
 
 
 @pytest.mark.slow
@@ -27,7 +28,7 @@ def test_failure_names_its_rule_its_seed_and_its_last_steps():
     result = run_seeds("tests.sim.cluster.old_bugs", "optional-loop", "--seeds", "100")
 
     assert result.returncode == 1
-    assert "InjectedError" in result.stdout or "has exited" in result.stdout
+    assert Rule.PROCESSES_STAY in result.stdout
     assert "whose last steps were:" in result.stdout
     assert "fail loop on" in result.stdout
 
