@@ -43,7 +43,6 @@ class ManagerCore:
     options: ManagerOptions
     node_id: str
     adapters: ManagerAdapters
-    clock: Clock
     supervisor: LoopSupervisor
     store: ReplicatedStore
     load: LoadMonitor
@@ -55,6 +54,11 @@ class ManagerCore:
     consensus: RaftNode
     status: RaftStatusView
     history: History
+
+    @property
+    def clock(self) -> Clock:
+        """The manager's clock."""
+        return self.adapters.clock
 
 
 def create_core(
@@ -100,7 +104,6 @@ def create_core(
         options=options,
         node_id=node_id,
         adapters=adapters,
-        clock=clock,
         supervisor=adapters.create_supervisor(clock),
         store=store,
         load=load,

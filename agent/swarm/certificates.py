@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from typing import TypeVar
 
 import structlog
@@ -44,7 +44,7 @@ from skep.pki.keyring import KEY_FILE, unwrap
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
 from skep.pki.tokens import parse_join_token, parse_unlock_key
 from skep.process.backoff import Backoff, RandomSource
-from skep.process.clock import Clock
+from skep.process.clock import Clock, read_datetime
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 
@@ -53,7 +53,6 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _ROLES = {CertificateRole.MANAGER: NodeRole.MANAGER, CertificateRole.WORKER: NodeRole.WORKER}
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 # The wall clock may jump, so poll it instead of sleeping until the renewal time.
 _POLL_S = 30.0
@@ -262,7 +261,8 @@ class NodeCertificates:
     def _is_renewal_due(self) -> bool:
         if self._certificate is None or self._credentials is None:
             return False
-        return self._renewal_requested.is_set() or self._now() >= self._certificate.renew_at
+        is_due = read_datetime(self._clock) >= self._certificate.renew_at
+        return is_due or self._renewal_requested.is_set()
 
     async def _renew(self, managers: ManagerAddresses) -> None:
         credentials = self._credentials
@@ -335,9 +335,6 @@ class NodeCertificates:
 
     def _set_public_certificate(self, roots: bytes, chain: bytes) -> None:
         self._certificate = _parse_public_certificate(roots, chain, self._random())
-
-    def _now(self) -> datetime:
-        return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

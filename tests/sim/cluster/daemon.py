@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from agent.access.replica import AccessReplica
 from agent.feature import DaemonContext, NodeContext
+from agent.hooks import Hooks
 from agent.host.core.addresses import HostInterfaces, Interface
 from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.adapters.node_file import DiskNodeFile
@@ -27,7 +28,7 @@ from skep.process.version import installed_version
 from tests.sim.cluster.disk import OnDisk
 from tests.sim.cluster.features import create_hooks
 from tests.sim.cluster.rpc import NoRelays, SimulatedCaClient, SimulatedConnector
-from tests.sim.cluster.supervisor import FaultySupervisor
+from tests.sim.cluster.supervisor import FaultySupervisor, InjectedError
 from tests.unit.agent.api_port.harness import create_port
 
 if TYPE_CHECKING:
@@ -47,6 +48,7 @@ class SimulatedDaemon:
 
     def __init__(self, machine: Machine) -> None:
         self.process = process = machine.start_process("daemon")
+        self._vital_fault = asyncio.Event()
         self.supervisor = FaultySupervisor(process, machine.random.random, LOOP_BACKOFF)
         self.membership = SwarmMembership()
         self._machine = machine
@@ -77,6 +79,14 @@ class SimulatedDaemon:
     def terminate(self) -> None:
         """Act as SIGTERM does, with live restore."""
         self.process.call_soon(self._stop.set)
+
+    def fail_vital_loop(self) -> None:
+        """Raise an error in a loop without which the node cannot go on."""
+        self.process.call_soon(self._vital_fault.set)
+
+    async def _run_faulty_loop(self) -> None:
+        await self._vital_fault.wait()
+        raise InjectedError
 
     async def _main(self) -> None:
         """Follow `agent/daemon.py`."""
@@ -116,5 +126,6 @@ class SimulatedDaemon:
         )
         node = SwarmNode(node_env, state)
         context = NodeContext(self._context, node)
-        node.set_features(create_hooks(context, machine), context)
+        faulty = Hooks(vital_loop=self._run_faulty_loop)
+        node.set_features([*create_hooks(context, machine), faulty], context)
         return node

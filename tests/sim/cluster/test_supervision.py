@@ -5,7 +5,6 @@ import asyncio
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.oracle import Rule
-from tests.sim.cluster.supervisor import InjectedError
 from tests.sim.cluster.world import wait_until
 
 # Longer than the leader waits for a node's heartbeat.
@@ -41,14 +40,9 @@ async def test_daemon_whose_vital_loop_ends_exits_and_returns_to_its_containers(
     shop, oracle = await install_shop(cluster, {Rule.CONTAINERS_STAY})
     machine = cluster["w1"]
     daemon = machine.daemon
-    (vital,) = (task for task in daemon.process.tasks if task.get_name() == "swarm.vital")
-    worker = vital.get_coro().cr_frame.f_locals["self"]
-
-    async def fail():
-        raise InjectedError
 
     with oracle.expect(Rule.CONTAINERS_STAY):
-        daemon.process.call_soon(worker._group.create_task, fail())
+        daemon.fail_vital_loop()
         assert await wait_until(lambda: machine.daemon is not daemon, 10)
         await asyncio.sleep(OBSERVATION_S)
         await wait_converged(cluster, shop)
