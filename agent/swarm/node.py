@@ -100,7 +100,14 @@ class SwarmNode:
         self._env = env
         self.state = state
         self._changed = Notifier()
-        self._manager = Supervisor(env.launcher, env.clock, env.random, self._changed.notify)
+        self._manager = Supervisor(
+            env.launcher,
+            env.clock,
+            env.random,
+            on_change=self._changed.notify,
+            # The node may have missed its demotion, which a new certificate would show.
+            on_removed=env.certificates.request_renewal,
+        )
         self._relay_fallback = RelayFallback(env.relays, env.clock)
         self._features = NodeFeatures((), env.supervisor)
         self.components = Components()

@@ -46,7 +46,11 @@ class _ManagerRemoved(Exception):
 
 
 class Supervisor:
-    """Runs one manager at a time; calls `on_change` when its status changes."""
+    """Runs one manager at a time.
+
+    on_change:   is called when the status changes.
+    on_removed:  is called when the manager has exited because the cluster removed it.
+    """
 
     def __init__(
         self,
@@ -54,11 +58,13 @@ class Supervisor:
         clock: Clock,
         random: RandomSource,
         on_change: Callable[[], None],
+        on_removed: Callable[[], None],
     ) -> None:
         self._launcher = launcher
         self._clock = clock
         self._random = random
         self._on_change = on_change
+        self._on_removed = on_removed
         self.status = SupervisorStatus()
 
     async def run(
@@ -76,6 +82,7 @@ class Supervisor:
         except _ManagerRemoved:
             self._set_status(ManagerPhase.ABSENT, _REMOVED_MESSAGE)
             log.error("manager.removed")  # noqa: TRY400 - a traceback would add nothing
+            self._on_removed()
             await asyncio.Event().wait()
         finally:
             self._set_status(ManagerPhase.ABSENT, "")
@@ -91,7 +98,9 @@ class Supervisor:
             if first_ready is not None and first_ready.done() and first_ready.exception():
                 return
             if was_ready:
-                arguments = replace(arguments, init=b"", join=(), force_new_cluster=False)
+                # A locked manager reports ready before it has joined.
+                join = arguments.join if self.status.phase is ManagerPhase.LOCKED else ()
+                arguments = replace(arguments, init=b"", join=join, force_new_cluster=False)
                 if self._clock.now_s() - started_s > _BACKOFF_RESET_S:
                     failures = 0
             failures += 1

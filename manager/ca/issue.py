@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from manager.ca.core.signer import find_external_cas, get_signer, trusted_roots
 from manager.ca.core.tokens import verify_join_token
 from manager.ca.issuer import ExternalIssuer, Issuer
+from manager.nodes.core.roles import choose_certificate_role
 from manager.nodes.core.validate import check_availability
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
@@ -114,7 +115,7 @@ async def admit_node(env: CaEnv, csr: bytes, token: str, availability: str) -> N
     role = verify_join_token(token, cluster.root, env.store.now_ns())
     verify_csr(csr)  # only to reject an invalid CSR
     if (existing := _find_node_by_csr(view, csr)) is not None:
-        return await renew_certificate(env, csr, existing.id)
+        return await renew_certificate(env, csr, existing.id, holds_manager_certificate=False)
     availability = availability.lower() or NodeAvailability.ACTIVE.value
     check_availability(availability)
     node_id = new_object_id()
@@ -136,8 +137,10 @@ async def admit_node(env: CaEnv, csr: bytes, token: str, availability: str) -> N
     return NodeCertificateChain(node_id, CERTIFICATE_ROLES[role], chain, roots_pem(current.root))
 
 
-async def renew_certificate(env: CaEnv, csr: bytes, node_id: str) -> NodeCertificateChain:
-    """Issue a new certificate to an existing node, with the node's current role.
+async def renew_certificate(
+    env: CaEnv, csr: bytes, node_id: str, *, holds_manager_certificate: bool
+) -> NodeCertificateChain:
+    """Issue a new certificate to an existing node, with the role that is due to it.
 
     Errors:  NotAMember, BadSigningRequest, ExternalIssuerFailed.
     """
@@ -146,21 +149,18 @@ async def renew_certificate(env: CaEnv, csr: bytes, node_id: str) -> NodeCertifi
     existing = view.nodes.get(node_id)
     if existing is None:
         raise NotAMember(node_id)
-    chain = await _sign_for_node(env, cluster, csr, node_id, existing.role)
+    role = choose_certificate_role(existing, holds_manager_certificate=holds_manager_certificate)
+    chain = await _sign_for_node(env, cluster, csr, node_id, role)
 
     def change(tx: Transaction) -> Cluster:
         node = tx.nodes.get(node_id)
         if node is None:
             raise NotAMember(node_id)
-        tx.nodes.update(
-            replace(node, certificate=_build_certificate_record(existing.role, csr, chain))
-        )
+        tx.nodes.update(replace(node, certificate=_build_certificate_record(role, csr, chain)))
         return get_cluster(tx.clusters)
 
     current = await env.store.update(change)
-    return NodeCertificateChain(
-        node_id, CERTIFICATE_ROLES[existing.role], chain, roots_pem(current.root)
-    )
+    return NodeCertificateChain(node_id, CERTIFICATE_ROLES[role], chain, roots_pem(current.root))
 
 
 def get_certificate_status(

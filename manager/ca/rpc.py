@@ -111,7 +111,11 @@ class CAService:
             return await self._forward_to_leader(request, requester)
         csr = request.signing_request
         if requester.role is not CertificateRole.JOIN:
-            return _to_wire(await renew_certificate(self._env, csr, requester.node_id))
+            is_manager = requester.role is CertificateRole.MANAGER
+            renewed = await renew_certificate(
+                self._env, csr, requester.node_id, holds_manager_certificate=is_manager
+            )
+            return _to_wire(renewed)
         if not request.token:
             raise InvalidJoinToken
         return _to_wire(await admit_node(self._env, csr, request.token, request.availability))

@@ -75,6 +75,20 @@ def reconcile_role(node: Node, member: RaftMember | None) -> Node:
     )
 
 
+def choose_certificate_role(node: Node, *, holds_manager_certificate: bool) -> NodeRole:
+    """Return the role for a node's next certificate.
+
+    A demoted node may never have stored its worker certificate, as with a failed disk or a lost
+    response. It gets another, even if it was promoted since, or it would keep its old Raft log.
+    """
+    has_missed_demotion = (
+        holds_manager_certificate
+        and node.manager is None
+        and node.certificate.role is NodeRole.WORKER
+    )
+    return NodeRole.WORKER if has_missed_demotion else node.role
+
+
 def demote(node: Node) -> Node:
     """Return the node as a worker, after its Raft member was removed.
 

@@ -129,3 +129,24 @@ async def test_promotion_is_completed_after_a_power_cut_between_its_log_and_its_
 
     assert await wait_until(lambda: cluster.count_voters() == 2, 30)
     assert promoted in cluster.list_managers()
+
+
+@pytest.mark.parametrize("has_restart", [False, True])
+@simulated()
+async def test_manager_that_could_not_store_its_demotion_is_promoted_again(cluster, has_restart):
+    demoted = list_followers(cluster)[0]
+    demoted.disk.set_state(DiskState.FULL)
+    await cluster.update_node(demoted, Role="worker")
+    steps = cluster.world.trace.steps
+    assert await wait_until(lambda: any(s.event == "certificate.not_renewed" for s in steps), 9)
+    await cluster.update_node(demoted, Role="manager")
+    await asyncio.sleep(2)
+
+    if has_restart:
+        demoted.power_off()
+    demoted.disk.set_state(DiskState.FINE)
+    if has_restart:
+        demoted.power_on()
+
+    assert await wait_until(lambda: cluster.count_voters() == 3, 60)
+    assert demoted in cluster.list_managers()

@@ -34,7 +34,9 @@ class SupervisorHarness:
         self.launcher = FakeLauncher([*outcomes])
         self.clock = FakeClock()
         self.statuses: list[SupervisorStatus] = []
-        self.supervisor = Supervisor(self.launcher, self.clock, lambda: 0.0, self._record)
+        self.supervisor = Supervisor(
+            self.launcher, self.clock, lambda: 0.0, self._record, on_removed=lambda: None
+        )
 
     def _record(self) -> None:
         self.statuses.append(self.supervisor.status)
@@ -146,6 +148,20 @@ async def test_join_arguments_are_dropped_once_manager_has_served() -> None:
         joining,
         ARGUMENTS,
     ]
+
+
+async def test_join_arguments_stay_while_manager_is_locked() -> None:
+    harness = SupervisorHarness(ManagerReady("node", locked=True))
+    joining = replace(ARGUMENTS, join=("10.0.0.2:2377",))
+
+    async with harness.running(joining):
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
+        harness.launcher.launched[-1][1].exit(1)
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
+        harness.clock.advance(1)
+        await step_until(lambda: len(harness.launcher.launched) == 2)
+
+    assert [arguments for arguments, _ in harness.launcher.launched] == [joining, joining]
 
 
 async def test_first_failure_is_final_when_caller_waits() -> None:
