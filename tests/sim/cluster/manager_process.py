@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from tests.sim.cluster.machine import Machine
 
 _IMPORT_S = 1.0
+# From the end of the manager's work to the end of its process.
+_EXIT_S = 0.3
 _STOP_GRACE_S = 10.0
 
 
@@ -76,6 +78,7 @@ class SimulatedManager:
         try:
             await asyncio.sleep(_IMPORT_S)
             await self._run(arguments)
+            await asyncio.sleep(_EXIT_S)
             self._exit = ManagerExit(0)
         except Exception as error:
             cause = unwrap_group(error)
