@@ -12,12 +12,16 @@ from agent.swarm.env import SwarmEnv
 from agent.swarm.node import SwarmNode
 from agent.swarm.ports.manager import ManagerRequest, fetch
 from skep.api.errors import Internal, SkepError
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
 # Longer than the manager's own timeout for removing itself from the Raft cluster.
 _REMOVAL_TIMEOUT_S = 10.0
+# How long a demoted node may need to reach the leader, and to get its worker certificate.
+_DEMOTION_TIMEOUT_S = 5.0
 
 
 async def leave(env: SwarmEnv, *, force: bool) -> None:
@@ -66,6 +70,21 @@ async def _check_may_leave(env: SwarmEnv, node: SwarmNode) -> None:
         return
     if status.manager is not ManagerPhase.SERVING:
         raise CutOffManagerLeaves
+    try:
+        await _ask_manager(env)
+    except SkepError as error:
+        # A manager that was just removed looks cut off, until its node learns of the demotion.
+        if ErrorReason.MANAGER_CUT_OFF in parse_error_message(error.message):
+            await wait_first(
+                node.wait_until(lambda status: not status.is_manager),
+                env.clock.sleep(_DEMOTION_TIMEOUT_S),
+            )
+        if node.status.is_manager:
+            raise
+
+
+async def _ask_manager(env: SwarmEnv) -> None:
+    """Raise the local manager's refusal of a leave without `--force`."""
     try:
         async with asyncio.timeout(env.manager_timeout_s):
             response = await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=0"))

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+
+import msgspec
 import pytest
 
 from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
@@ -66,3 +69,32 @@ async def test_unavailable_manager_needs_force_to_leave(harness: SwarmHarness) -
 
     with pytest.raises(CutOffManagerLeaves):
         await leave(harness.env, force=False)
+
+
+async def start_leave_while_cut_off(harness: SwarmHarness) -> asyncio.Task[None]:
+    await init(harness.env, SwarmInitRequest())
+    refusal = msgspec.json.encode({"message": CutOffManagerLeaves().message})
+    harness.manager.responses[LEAVE] = FakeManagerResponse(503, refusal)
+    leaving = asyncio.create_task(leave(harness.env, force=False))
+    for _ in range(20):
+        await asyncio.sleep(0)
+    return leaving
+
+
+async def test_manager_that_has_not_heard_of_its_demotion_yet_leaves(harness: SwarmHarness) -> None:
+    leaving = await start_leave_while_cut_off(harness)
+
+    harness.certificates.install(NodeRole.WORKER)
+    await leaving
+
+    assert harness.status == SwarmStatus()
+
+
+async def test_manager_that_stays_cut_off_needs_force_to_leave(harness: SwarmHarness) -> None:
+    leaving = await start_leave_while_cut_off(harness)
+
+    harness.env.clock.advance(5)
+
+    with pytest.raises(ManagerErrorResponse, match="may lose the consensus"):
+        await leaving
+    assert harness.status.manager is ManagerPhase.SERVING

@@ -21,7 +21,7 @@ from skep.api.reasons.updates import (
     parse_deploy_reason,
     parse_rollout_reason,
 )
-from skep.api.swarm_errors import ManagerRequired
+from skep.api.swarm_errors import CutOffManagerLeaves, ManagerRequired
 from skep.api.types import tasks
 from skep.api.types.stacks import ABORTED_BY
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
@@ -74,6 +74,7 @@ MESSAGES = [
     (parse_deploy_reason, f"{ABORTED_BY}a client", {DeployReason.ABORTED}),
     (parse_error_message, ManagerRequired().message, {E.NOT_A_MANAGER}),
     (parse_error_message, StaleVersion().message, {E.OUT_OF_SEQUENCE}),
+    (parse_error_message, CutOffManagerLeaves().message, {E.MANAGER_CUT_OFF}),
     (parse_error_message, MANAGER_TIMEOUT_MESSAGE, {E.MANAGER_TIMEOUT}),
 ]
 
