@@ -15,12 +15,20 @@ def run_seeds(*arguments):
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-def test_seeds_pass_and_one_seed_gives_one_trace():
-    several = run_seeds("tests.sim.cluster", "--seeds", "2")
+@pytest.fixture(scope="module")
+def first_seeds():
+    return run_seeds("tests.sim.cluster", "--seeds", "2")
+
+
+def test_first_seeds_pass(first_seeds):
+    assert first_seeds.returncode == 0, first_seeds.stdout + first_seeds.stderr
+
+
+@pytest.mark.slow
+def test_one_seed_gives_one_trace(first_seeds):
     last_alone = run_seeds("tests.sim.cluster", "--seeds", "1", "--first", "2")
 
-    assert several.returncode == 0, several.stdout + several.stderr
-    assert last_alone.stdout.splitlines()[0] == several.stdout.splitlines()[1]
+    assert last_alone.stdout.splitlines()[0] == first_seeds.stdout.splitlines()[1]
 
 
 @pytest.mark.slow
