@@ -20,6 +20,7 @@ run=/run/$name
 has_access=${SKEP_CLUSTER_ACCESS:-0}
 manager_count=${SKEP_CLUSTER_MANAGERS:-3}
 nodes=(1 2 3)
+manager=1 # the node that answers for the swarm
 
 fail() {
     printf '%s\n' "$@" >&2
@@ -134,11 +135,27 @@ join_swarm() { # on a slow machine, a join outlasts its command
     fail "node$1 did not join." "$error"
 }
 
-wait_for_swarm() {
-    local managers
+find_manager() {
+    local node
+    for node in "${nodes[@]}"; do
+        if [ "$(on_node "$node" info --format '{{.Swarm.ControlAvailable}}')" = true ]; then
+            echo "$node"
+            return
+        fi
+    done
+    return 1
+}
+
+is_swarm_ready() { # NODE: as this node sees it
+    local states
+    states=$(on_node "$1" node ls --format '{{.Status}} {{.ManagerStatus}}' 2>/dev/null) &&
+        ! grep -qvE '^Ready( Leader| Reachable| )$' <<<"$states"
+}
+
+wait_for_swarm() { # the user may have demoted node1
     for _ in $(seq 240); do
-        managers=$(on_node 1 node ls --format '{{.Status}} {{.ManagerStatus}}' 2>/dev/null) &&
-            ! grep -qvE '^Ready( Leader| Reachable| )$' <<<"$managers" && return
+        manager=$(find_manager) && is_swarm_ready "$manager" && return
+        manager=${manager:-1}
         sleep 0.25
     done
     echo "Not all nodes are ready; their logs are in $data." >&2
@@ -191,12 +208,12 @@ up() {
             --docker "host=unix://$run/node1.sock" >/dev/null 2>&1
     wait_for_swarm
     [ "$has_access" = 0 ] || make_workers
-    on_node 1 node ls
+    on_node "$manager" node ls
     cat <<END
 
 The nodes are at $(address 1), $(address 2) and $(address 3). Each has the images web:1, web:2, web:3 and web:bad.
 To point docker and skep at the cluster:
-  export DOCKER_HOST=unix://$run/node1.sock
+  export DOCKER_HOST=unix://$run/node$manager.sock
 For docker alone:
   docker context use $name
 To remove it: make down

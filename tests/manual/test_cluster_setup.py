@@ -52,6 +52,12 @@ until docker node ls --format '{{.Hostname}} {{.Status}}' | grep 'node2 Down'; d
 make cluster >/dev/null
 echo "nodes after the restart: $(docker node ls --format '{{.Status}}' | xargs)"
 echo "secrets after the restart: $(docker secret ls --format '{{.Name}}')"
+
+docker node demote node1
+make cluster >/run/output
+echo "while node1 is a worker: $(grep -o 'DOCKER_HOST=.*' /run/output)"
+docker -H unix:///run/skep-cluster/node2.sock node promote node1
+until docker node ls -f name=node1 | grep -E 'Reachable|Leader'; do sleep 0.2; done
 """
 _ACCESS_CHECKS = """
 skep cluster tls-ca >/run/ca.pem
@@ -120,6 +126,7 @@ def test_docker_command_releases_a_canary_on_three_nodes(tmp_path: Path) -> None
     assert "reached from a container\n" in output
     assert "nodes after the restart: Ready Ready Ready\n" in output
     assert "secrets after the restart: greeting\n" in output
+    assert "while node1 is a worker: DOCKER_HOST=unix:///run/skep-cluster/node2.sock\n" in output
     assert "alice runs a container\n" in output
     assert ("dashboard: 200\n" in output, "token of alice\n" in output) == (True, True)
     assert output.endswith("left: .\n")
