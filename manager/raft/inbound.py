@@ -10,7 +10,7 @@ from manager.raft.applier import Applier
 from manager.raft.core.messages import Message, MessageKind, SnapshotMeta
 from manager.raft.core.raft import Raft
 from manager.raft.members import MemberTable
-from manager.raft.storage.interface import RaftStorage, StoredSnapshot
+from manager.raft.storage.interface import LogFailed, RaftStorage, StoredSnapshot
 from manager.raft.transport.interface import MemberRemoved, RaftTransport, WrongMember
 from skep.api.errors import Conflict, Forbidden, InvalidArgument
 from skep.process.clock import Clock
@@ -39,6 +39,7 @@ class PeerReceiver:
         applier: Applier,
         step: Callable[[Sequence[Message]], None],
         clock: Clock,
+        on_failure: Callable[[LogFailed], None],
     ) -> None:
         self._raft_id = raft_id
         self._raft = raft
@@ -47,6 +48,7 @@ class PeerReceiver:
         self._applier = applier
         self._step = step
         self._clock = clock
+        self._on_failure = on_failure
         self._announced_addresses: dict[int, str] = {}
         self._last_contact_s: dict[int, float] = {}
         self._staged_snapshot: StoredSnapshot | None = None
@@ -138,6 +140,10 @@ class PeerReceiver:
                 )
             self._last_contact_s[sender] = self._clock.now_s()
             self._step([message])
+        except LogFailed as error:
+            # A member that waits for a snapshot writes nothing else, so it would never stop.
+            self._on_failure(error)
+            raise
         finally:
             self._is_receiving_snapshot = False
 

@@ -80,7 +80,14 @@ class RaftNode:
             storage, self._cache, settings, stored.snapshot, self._capture_state
         )
         self.inbound = PeerReceiver(
-            self._raft_id, self._raft, storage, transport, self._applier, self._receive, clock
+            self._raft_id,
+            self._raft,
+            storage,
+            transport,
+            self._applier,
+            self._receive,
+            clock,
+            self._on_failure,
         )
         self._writer = self._create_writer(stored.hard_state)
         self._driver = self._create_driver()

@@ -150,3 +150,20 @@ async def test_manager_that_could_not_store_its_demotion_is_promoted_again(clust
 
     assert await wait_until(lambda: cluster.count_voters() == 3, 60)
     assert demoted in cluster.list_managers()
+
+
+@simulated(1, 1, spec={"Raft": {"SnapshotInterval": 10, "LogEntriesForSlowFollowers": 2}})
+async def test_joining_manager_recovers_from_a_failed_write_of_its_snapshot(cluster):
+    promoted, steps = cluster["w1"], cluster.world.trace.steps
+    for number in range(30):
+        await write_config(cluster, f"config-{number}")
+    await cluster.update_node(promoted, Role="manager")
+    assert await wait_until(
+        lambda: any((s.actor, s.event) == ("w1/manager", "raft.role") for s in steps), 5, 0.001
+    )
+    await asyncio.sleep(0.01)
+
+    await faults.break_disk(DiskState.FULL, cluster, promoted, 0.5)
+
+    assert await wait_until(lambda: cluster.count_voters() == 2, 30)
+    assert any(step.event == "raft.snapshot_not_sent" for step in steps)
