@@ -56,7 +56,7 @@ class DiskFailureMonitor:
         Errors:  SkepError if the RPC fails.
         """
         await self._changed.wait_for(lambda: bool(self.error_message))
-        await link.call(calls.PAUSE, PauseRequest(session_id=link.session_id))
+        await link.call(calls.PAUSE, PauseRequest(session_id=link.session_id, has_disk_fault=True))
         await self._changed.wait_for(lambda: not self.error_message)
 
     async def _check(self) -> None:

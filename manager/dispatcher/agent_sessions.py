@@ -41,7 +41,13 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from manager.state.queries.api_port import build_order
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.node_status import Registration, mark_left, mark_paused, mark_ready
+from manager.state.queries.node_status import (
+    Registration,
+    mark_disk_fault,
+    mark_left,
+    mark_paused,
+    mark_ready,
+)
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import NotFound, SkepError
@@ -263,6 +269,19 @@ class AgentSessions:
             return mark_paused(node) if self._table.is_current(node_id, session_id) else node
 
         await self._store.update(partial(change_nodes, [node_id], pause_if_current))
+
+    async def record_disk_fault(self, node_id: str, session_id: str) -> None:
+        """Give a node no tasks until it registers again. Its session keeps its usual deadlines.
+
+        Errors:  NoSession, NotDone, OutcomeUnknown.
+        """
+        self.heartbeat(node_id, session_id)
+        log.info("session.paused", node_id=node_id, has_disk_fault=True)
+
+        def mark_if_current(node: Node) -> Node:
+            return mark_disk_fault(node) if self._table.is_current(node_id, session_id) else node
+
+        await self._store.update(partial(change_nodes, [node_id], mark_if_current))
 
     async def leave(self, node_id: str) -> None:
         """Mark a node that has left the swarm as down. Errors: NotDone, OutcomeUnknown."""

@@ -292,7 +292,7 @@ class OverlayLoop:
         has_stream = node_id in self._outboxes
         if not has_stream:
             self._nodes_without_stream.add(node_id)
-        # A node that is paused because its disk is full still confirms its updates.
+        # A node up to release 0.4.0 also pauses for a full disk, and still confirms its updates.
         if has_stream and is_paused(node):
             return
         if is_expected_to_reconnect(node):

@@ -72,6 +72,7 @@ async def open_session(
         address=request.address or caller.host,
         data_path_address=request.data_path_address,
         host_networks=_decode_host_networks(request),
+        has_disk_fault=request.has_disk_fault,
     )
     sessions = term.get(AgentSessions)
     session_id = await sessions.admit(caller.node_id, registration)
@@ -99,11 +100,15 @@ def answer_ping(env: FeatureEnv, caller: Caller, request: PingRequest) -> None:
 
 
 async def pause(term: Term, caller: Caller, request: PauseRequest) -> None:
-    """Record that the caller's agent is restarting, so that its node is not marked down.
+    """Record that the caller's agent is restarting, or cannot write to its disk.
 
     Errors:  NoSession, NotDone, OutcomeUnknown.
     """
-    await term.get(AgentSessions).pause(caller.node_id, request.session_id)
+    sessions = term.get(AgentSessions)
+    if request.has_disk_fault:
+        await sessions.record_disk_fault(caller.node_id, request.session_id)
+    else:
+        await sessions.pause(caller.node_id, request.session_id)
 
 
 async def leave(term: Term, caller: Caller, request: NodeLeaveRequest) -> None:

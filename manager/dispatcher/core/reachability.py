@@ -12,10 +12,10 @@ from typing import Final
 
 from manager.state.core.query import View
 from manager.state.objects.node import Node
-from manager.state.queries.node_status import is_live
+from manager.state.queries.node_status import has_session, is_live
 from manager.state.queries.targets import is_target
 from skep.api.types.node_health import BrokenPath
-from skep.api.types.nodes import NodeState, has_engine
+from skep.api.types.nodes import has_engine
 from skep.api.wire_version import supported_version
 
 WITHDRAWAL_DELAY_S: Final = 3.5
@@ -115,7 +115,7 @@ def _iter_peers(view: View, node_id: str) -> Iterator[Node]:
 
 
 def _may_report(node: Node) -> bool:
-    return node.status.State == NodeState.READY and has_engine(node.description)
+    return has_session(node) and has_engine(node.description)
 
 
 def _supports_probing(node: Node) -> bool:

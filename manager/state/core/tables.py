@@ -54,6 +54,7 @@ from skep.api.cluster_errors import (
 from skep.api.errors import NoSuchNetwork, NotFound
 from skep.api.labels.backups import list_backup_labels
 from skep.api.labels.certificate import get_certificate_settings, list_host_names
+from skep.api.reasons.nodes import NodeReason
 from skep.api.types.nodes import NodeState
 from skep.api.types.services import ServiceSpec
 
@@ -205,7 +206,7 @@ def _lost_session_keys(node: Node) -> tuple[str, ...]:
     The UNKNOWN state alone does not count, because such nodes usually reconnect soon.
     """
     is_lost = node.status.State == NodeState.DISCONNECTED or node.is_serving
-    return ("lost",) if is_lost else ()
+    return ("lost",) if is_lost and NodeReason.DISK_FAULT not in node.reasons else ()
 
 
 def _node_network_keys(node: Node) -> Sequence[str]:

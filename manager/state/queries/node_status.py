@@ -15,6 +15,9 @@ nodes; its state is then unknown rather than down. Three predicates define what 
 | disconnected and unreachable | no               | no                | yes              |
 | down, but serving            | no               | yes               | no               |
 | down                         | no               | no                | no               |
+
+A node with a *disk fault* is shown as disconnected, but has a session, and follows the networks'
+changes. If it loses that session, its status changes as a ready node's does.
 """
 
 from __future__ import annotations
@@ -38,6 +41,7 @@ from skep.api.types.nodes import (
 HEARTBEAT_FAILURE = "heartbeat failure"
 HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'
 PAUSED_MESSAGE = "the node takes no new tasks for now: its daemon restarts, or its disk is full"
+DISK_FAULT_MESSAGE = "the node takes no new tasks for now: its disk is full, fails or hangs"
 DISCONNECTED_MESSAGE = (
     "the node has lost its connection to the leader: its tasks keep their traffic"
 )
@@ -58,21 +62,23 @@ class Registration(Struct, frozen=True, kw_only=True):
     address: str
     data_path_address: str = ""
     host_networks: HostNetworks | None = None
+    has_disk_fault: bool = False
 
 
 def mark_ready(node: Node, registration: Registration) -> Node:
     """Mark a node READY and set its description; return the same object if nothing changes.
 
-    A node without an engine is drained, since it cannot run tasks.
+    A node without an engine is drained, since it cannot run tasks. A disk fault is kept.
     """
     spec = node.spec
     if not has_engine(registration.description):
         spec = replace(spec, Availability=NodeAvailability.DRAIN.value)
+    status = NodeStatus(State=NodeState.READY, Addr=registration.address)
     return _replace_if_changed(
         node,
         spec=spec,
         description=registration.description,
-        status=NodeStatus(State=NodeState.READY, Addr=registration.address),
+        status=_with_disk_fault(status) if registration.has_disk_fault else status,
         data_path_address=registration.data_path_address or registration.address,
         is_serving=False,
     )
@@ -80,7 +86,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
 
 def mark_disconnected(node: Node) -> Node:
     """Mark a node DISCONNECTED after it loses its session, unless another cause is recorded."""
-    if node.status.State != NodeState.READY and NodeReason.LEADER_CHANGED not in node.reasons:
+    if not has_session(node) and NodeReason.LEADER_CHANGED not in node.reasons:
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=DISCONNECTED_MESSAGE)
     return replace(node, status=status)
@@ -170,9 +176,30 @@ def _set_ready_message(node: Node, mesh_message: str, *, is_overloaded: bool) ->
     return _replace_if_changed(node, status=replace(node.status, Message=message))
 
 
+def mark_disk_fault(node: Node) -> Node:
+    """Mark a ready node DISCONNECTED, so that it gets no tasks while it cannot write."""
+    if node.status.State != NodeState.READY:
+        return node
+    return replace(node, status=_with_disk_fault(node.status))
+
+
+def _with_disk_fault(status: NodeStatus) -> NodeStatus:
+    return replace(status, State=NodeState.DISCONNECTED, Message=DISK_FAULT_MESSAGE)
+
+
+def has_disk_fault(node: Node) -> bool:
+    """Return whether the node has a session, but its disk is full, fails or hangs."""
+    return NodeReason.DISK_FAULT in node.reasons
+
+
+def has_session(node: Node) -> bool:
+    """Return whether the node's agent receives changes, and sends reports."""
+    return node.status.State == NodeState.READY or has_disk_fault(node)
+
+
 def mark_paused(node: Node) -> Node:
     """Mark a ready node DISCONNECTED ("paused") because its agent has announced a restart."""
-    if node.status.State != NodeState.READY:
+    if not has_session(node):
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=PAUSED_MESSAGE)
     return replace(node, status=status)
@@ -180,7 +207,9 @@ def mark_paused(node: Node) -> Node:
 
 def is_paused(node: Node) -> bool:
     """Return whether the node's agent has announced a restart."""
-    return node.status.State == NodeState.DISCONNECTED and not is_disconnected(node)
+    return node.status.State == NodeState.DISCONNECTED and not (
+        is_disconnected(node) or has_disk_fault(node)
+    )
 
 
 def is_live(node: Node) -> bool:
@@ -193,7 +222,7 @@ def mark_unknown(node: Node) -> Node:
 
     A paused node stays paused: a change of leader does not undo its agent's announcement.
     """
-    if node.status.State != NodeState.READY:
+    if not has_session(node):
         return node
     status = replace(node.status, State=NodeState.UNKNOWN, Message=LEADER_CHANGED_MESSAGE)
     return replace(node, status=status)
@@ -250,7 +279,7 @@ def is_outdated(node: Node | None) -> bool:
     """Return whether a node may still receive traffic, but misses updates as it has no session."""
     return (
         node is not None
-        and node.status.State != NodeState.READY
+        and not has_session(node)
         and bool(node.data_path_address)
         and may_get_traffic(node)
     )
@@ -259,7 +288,7 @@ def is_outdated(node: Node | None) -> bool:
 def is_offline(node: Node) -> bool:
     """Return whether a member has no session, other than for the moment after an election."""
     return (
-        node.status.State != NodeState.READY
+        not has_session(node)
         and node.reasons.isdisjoint((NodeReason.LEADER_CHANGED, NodeReason.LEFT))
         and bool(node.data_path_address)
     )

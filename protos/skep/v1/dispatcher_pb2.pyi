@@ -80,7 +80,7 @@ class ApiValue(_message.Message):
     def __init__(self, version: _Optional[int] = ..., msgpack: _Optional[bytes] = ...) -> None: ...
 
 class SessionRequest(_message.Message):
-    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address", "is_probe", "host_networks")
+    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address", "is_probe", "host_networks", "has_disk_fault")
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -88,6 +88,7 @@ class SessionRequest(_message.Message):
     DATA_PATH_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     IS_PROBE_FIELD_NUMBER: _ClassVar[int]
     HOST_NETWORKS_FIELD_NUMBER: _ClassVar[int]
+    HAS_DISK_FAULT_FIELD_NUMBER: _ClassVar[int]
     description: ApiValue
     previous_session_id: str
     address: str
@@ -95,7 +96,8 @@ class SessionRequest(_message.Message):
     data_path_address: str
     is_probe: bool
     host_networks: HostNetworks
-    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ..., host_networks: _Optional[_Union[HostNetworks, _Mapping]] = ...) -> None: ...
+    has_disk_fault: bool
+    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ..., host_networks: _Optional[_Union[HostNetworks, _Mapping]] = ..., has_disk_fault: _Optional[bool] = ...) -> None: ...
 
 class HostNetworks(_message.Message):
     __slots__ = ("subnets", "routes", "bridges")
@@ -242,10 +244,12 @@ class PingResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class PauseRequest(_message.Message):
-    __slots__ = ("session_id",)
+    __slots__ = ("session_id", "has_disk_fault")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    HAS_DISK_FAULT_FIELD_NUMBER: _ClassVar[int]
     session_id: str
-    def __init__(self, session_id: _Optional[str] = ...) -> None: ...
+    has_disk_fault: bool
+    def __init__(self, session_id: _Optional[str] = ..., has_disk_fault: _Optional[bool] = ...) -> None: ...
 
 class PauseResponse(_message.Message):
     __slots__ = ()

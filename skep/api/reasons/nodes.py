@@ -18,6 +18,8 @@ class NodeReason(StrEnum):
     UNREACHABLE = auto()
     LOST = auto()
     """It has timed out together with many other nodes."""
+    DISK_FAULT = auto()
+    """It has a session, but cannot write to its disk."""
     LEFT = auto()
     OVERLOADED = auto()
 
@@ -32,6 +34,7 @@ parse_node_message: Final = create_parser(
         NodeReason.DISCONNECTED: f"{_NO_SESSION}|{_NO_ANSWER}",
         NodeReason.UNREACHABLE: rf"{_NO_ANSWER}|{_LOST}.*, and get no traffic\Z",
         NodeReason.LOST: _LOST,
+        NodeReason.DISK_FAULT: r"\Athe node takes no new tasks for now: its disk ",
         NodeReason.LEFT: r"\Anode left\Z",
         NodeReason.OVERLOADED: r"\Athe node's manager is the leader, and is overloaded",
     }

@@ -8,9 +8,8 @@ from msgspec import Struct, field
 
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.node import Node
-from manager.state.queries.node_status import is_down_but_serving, is_paused, is_up
+from manager.state.queries.node_status import has_session, is_down_but_serving, is_paused, is_up
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.nodes import NodeState
 from skep.api.types.restores import RecoveryRequest
 from skep.process.printable import sanitize_line
 
@@ -105,7 +104,7 @@ def _list_removed_nodes(state: State) -> dict[str, str]:
 
 
 def _is_undecided(node: Node) -> bool:
-    return is_up(node) and node.status.State != NodeState.READY and not is_paused(node)
+    return is_up(node) and not has_session(node) and not is_paused(node)
 
 
 def _explain_serving(node: Node) -> str:

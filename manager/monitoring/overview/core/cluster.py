@@ -15,7 +15,13 @@ from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.objects.node import IssuanceState
 from manager.state.queries.compatibility import is_change_disabled
-from manager.state.queries.node_status import is_disconnected, is_paused, is_unreachable, is_up
+from manager.state.queries.node_status import (
+    has_disk_fault,
+    is_disconnected,
+    is_paused,
+    is_unreachable,
+    is_up,
+)
 from skep.api.behavior_changes import TWO_MANAGERS_ADVICE
 from skep.api.raft_timing import (
     ELECTION_TICK_RANGE,
@@ -104,7 +110,8 @@ def check_learners(unreachable: Mapping[str, str]) -> Iterator[Finding]:
 def check_nodes(view: View) -> Iterator[Finding]:
     """Report nodes that are down or unschedulable, and drains in progress."""
     for node in view.nodes.scan():
-        if node.drain is None and is_up(node) and not is_paused(node) and not is_disconnected(node):
+        takes_no_tasks = is_paused(node) or has_disk_fault(node)
+        if node.drain is None and is_up(node) and not takes_no_tasks and not is_disconnected(node):
             continue
         subject = FindingSubject("node", node.display_name)
         is_unique = view.nodes.count(name=subject.name) == 1
@@ -124,7 +131,7 @@ def check_nodes(view: View) -> Iterator[Finding]:
             drain = describe_drain(view, node)
             message = drain.Message if drain.Tasks else "draining"  # RBAC may hide the tasks
             yield subject.report(Level.PROGRESS, "draining", message, f"skep node drain {ref}")
-        elif is_paused(node):
+        elif takes_no_tasks:
             message = node.status.Message
             yield subject.report(Level.WARNING, "node-paused", message, f"docker node ps {ref}")
 

@@ -315,6 +315,21 @@ async def test_agent_that_returns_from_a_pause_is_ready_immediately() -> None:
         assert (harness.state("w1"), harness.cluster.node("w1").status.Message) == ("ready", "")
 
 
+async def test_node_with_a_disk_fault_is_down_as_early_as_a_ready_node() -> None:
+    async with session_harness() as harness:
+        session = await harness.sessions.register("w1", ARRIVAL)
+        await harness.sessions.record_disk_fault("w1", session)
+        assert harness.state("w1") == "disconnected"
+        assert not harness.cluster.store.view().nodes.by(session="lost")
+
+        harness.sessions.mark_disconnected("w1", session)
+
+        await harness.advance(2, 0.1)
+        assert harness.cluster.store.view().nodes.by(session="lost")
+        await harness.advance(9, 0.1)
+        assert harness.state("w1") == "down"
+
+
 async def test_pause_survives_a_change_of_leader() -> None:
     """The leader's own daemon restarts: it pauses, its manager exits, and another is elected."""
     async with small_cluster(managers=2) as cluster:

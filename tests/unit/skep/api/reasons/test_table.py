@@ -57,6 +57,7 @@ MESSAGES = [
     (parse_node_message, node_status.HEARTBEAT_FAILURE, set()),
     (parse_node_message, node_status.HEARTBEAT_FAILURE_UNKNOWN, set()),
     (parse_node_message, node_status.PAUSED_MESSAGE, set()),
+    (parse_node_message, node_status.DISK_FAULT_MESSAGE, {N.DISK_FAULT}),
     (parse_node_message, node_status.LEADER_CHANGED_MESSAGE, {N.LEADER_CHANGED}),
     (parse_node_message, node_status.DISCONNECTED_MESSAGE, {N.DISCONNECTED}),
     (parse_node_message, node_status.UNREACHABLE_MESSAGE, {N.DISCONNECTED, N.UNREACHABLE}),
