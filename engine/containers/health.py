@@ -1,13 +1,17 @@
-"""Run `HEALTHCHECK` probes: one asyncio task per container, which sleeps between probes."""
+"""Run `HEALTHCHECK` probes: one asyncio task per container, which sleeps between probes.
+
+A probe that the node fails to run says nothing about the container, so the health stays as it was.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import errno
 
 import structlog
 from msgspec.structs import replace
 
-from engine.containers.core.container_state import Status
+from engine.containers.core.container_state import NotRunning, Status
 from engine.containers.core.health import (
     NO_EXIT_CODE,
     HealthState,
@@ -26,17 +30,24 @@ from engine.containers.exec_create import prepare_process, publish_exec_event
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import read_secret_env
+from engine.runtime.core.runtime_errors import RuntimeFailed, find_host_fault
 from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.behavior_changes import EARLY_PROBES
-from skep.api.errors import SkepError
+from skep.api.errors import Internal, InvalidArgument, SkepError
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest
+from skep.api.types.node_health import NodeProblem
 from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
 _MAX_OUTPUT_BYTES = 1 << 13
 _KILL_TIMEOUT_S = 10.0
+_RETRY_S = 3.0
+
+
+class _ProbeNotRun(Exception):
+    """The node has failed to start a probe, or to learn its result."""
 
 
 def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -47,9 +58,28 @@ def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
         tracked = env.tracker.get_or_create(record.id)
         if tracked.health_task is not None:
             tracked.health_task.cancel()
+        tracked.probe_error = ""
         tracked.health_task = env.tracker.spawn(
             _probe_loop(env, record.id, record.state.started_ns, probe), f"health:{record.id}"
         )
+
+
+def list_probe_problems(env: ContainersEnv) -> list[NodeProblem]:
+    """Return a problem for each cause that keeps the node from running health checks."""
+    names_by_error: dict[str, list[str]] = {}
+    for record in env.store.all():
+        is_probed = record.health is not None and record.state.status is Status.RUNNING
+        if is_probed and (error := env.tracker.get_or_create(record.id).probe_error):
+            names_by_error.setdefault(error, []).append(record.name)
+    problems = []
+    for error, names in names_by_error.items():
+        others = f" and {len(names) - 1} more" if len(names) > 1 else ""
+        message = (
+            f"it cannot run the health check of {min(names)}{others}, whose health is therefore "
+            f"unknown: {error}; check the space in its exec root, and `journalctl -u skep`"
+        )
+        problems.append(NodeProblem(reason="check-failed", message=message, is_error=False))
+    return problems
 
 
 def _may_probe_early(env: ContainersEnv, record: ContainerRecord) -> bool:
@@ -69,15 +99,26 @@ def _may_probe_early(env: ContainersEnv, record: ContainerRecord) -> bool:
 
 async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, probe: Probe) -> None:
     """Probe until the container exits or restarts; skip probes while it is paused."""
+    tracked, is_retry = env.tracker.get_or_create(container_id), False
     while (record := _find_if_same_run(env, container_id, started_ns)) is not None:
         health = record.health or HealthState()
         uptime_ns = env.clock.now_ns() - started_ns
-        await env.clock.sleep(next_probe_delay_ns(health, probe, uptime_ns) / SECOND_NS)
+        delay_s = next_probe_delay_ns(health, probe, uptime_ns) / SECOND_NS
+        await env.clock.sleep(min(delay_s, _RETRY_S) if is_retry else delay_s)
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             continue
-        result = await _run_probe(env, record, probe)
-        await _store_result(env, container_id, started_ns, probe, result)
+        try:
+            result = await _run_probe(env, record, probe)
+        except _ProbeNotRun as error:
+            # A single failure is not reported: the container may just be exiting.
+            if is_retry and tracked.probe_error != str(error):
+                tracked.probe_error = str(error)
+                log.warning("container.probe_not_run", container_id=container_id, reason=str(error))
+            is_retry = True
+        else:
+            tracked.probe_error, is_retry = "", False
+            await _store_result(env, container_id, started_ns, probe, result)
 
 
 def _find_if_same_run(
@@ -119,7 +160,10 @@ async def _try_write(env: ContainersEnv, record: ContainerRecord) -> None:
 
 
 async def _run_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe) -> ProbeResult:
-    """Run a probe until it exits or times out; it is not listed among the container's execs."""
+    """Run a probe until it exits or times out; it is not listed among the container's execs.
+
+    Errors:  _ProbeNotRun.
+    """
     start_ns = env.clock.now_ns()
     request = ExecCreateRequest(Cmd=probe.command, AttachStdout=True, AttachStderr=True)
     instance = ExecInstance(id=new_id(), container_id=record.id, request=request)
@@ -132,13 +176,28 @@ async def _run_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe) 
         monitored, stream = await env.monitor.exec(spec)
         exit_code, output = await _wait_for_probe(env, monitored, stream, probe, secret_env)
         publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
-    except SkepError as error:
-        exit_code, output = NO_EXIT_CODE, error.message
+    except (SkepError, OSError) as error:
+        if fault := _find_node_fault(error):
+            raise _ProbeNotRun(fault) from error
+        exit_code, output = NO_EXIT_CODE, str(error)
     finally:
         await env.bundles.remove_exec(record.id, instance.id)
     return ProbeResult(
         start_ns=start_ns, end_ns=env.clock.now_ns(), exit_code=exit_code, output=output
     )
+
+
+def _find_node_fault(error: SkepError | OSError) -> str:
+    """Return the node's fault that has failed a probe; "" if the container is at fault."""
+    if isinstance(error, RuntimeFailed):
+        return find_host_fault(error)
+    if isinstance(error, InvalidArgument | NotRunning):  # such as a user that the image lacks
+        return ""
+    cause = error if isinstance(error, OSError) else error.__cause__
+    if isinstance(cause, OSError) and cause.strerror:
+        # A container whose files cannot be read is broken. The path differs for each probe.
+        return "" if cause.errno == errno.EIO else cause.strerror.lower()
+    return str(error) or type(error).__name__
 
 
 async def _wait_for_probe(
@@ -154,6 +213,9 @@ async def _wait_for_probe(
     timer = asyncio.ensure_future(env.clock.sleep(probe.timeout_ns / SECOND_NS))
     try:
         await asyncio.wait({collector, timer}, return_when=asyncio.FIRST_COMPLETED)
+        if not collector.done() and env.monitor.last_exit(monitored.directory) is not None:
+            # The probe has ended, and only the daemon is late.
+            await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
         if collector.done():
             masked = mask_values(
                 bytes(output), secret_env, is_truncated=len(output) == _MAX_OUTPUT_BYTES
@@ -181,4 +243,6 @@ async def _collect_output(
         _, payload = chunk
         output += payload[: _MAX_OUTPUT_BYTES - len(output)]
     exit_status = await env.monitor.wait(monitored)
-    return NO_EXIT_CODE if exit_status.exit_code is None else exit_status.exit_code
+    if exit_status.exit_code is None:
+        raise Internal("the monitor has not recorded the exit code")
+    return exit_status.exit_code

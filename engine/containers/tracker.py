@@ -128,6 +128,7 @@ class TrackedContainer:
     teardown:          the cleanup after the last exit; the next start awaits it.
     restart_task:      the pending restart that the restart policy scheduled.
     health_task:       runs health checks while the container runs.
+    probe_error:       why the node repeatedly fails to run the health check; "" if it can.
     log_sender:        forwards the log to the server of a remote log driver.
     log_connection:    the log plugin's stream, opened before the start and handed to `log_sender`.
     stop_requested:    the user stopped the container, so the restart policy does not apply.
@@ -151,6 +152,7 @@ class TrackedContainer:
     teardown: asyncio.Task[None] | None = None
     restart_task: asyncio.Task[None] | None = None
     health_task: asyncio.Task[None] | None = None
+    probe_error: str = ""
     log_sender: LogSender | None = None
     log_connection: LogConnection | None = None
     stop_requested: bool = False

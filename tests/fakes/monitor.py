@@ -95,7 +95,9 @@ class FakeMonitor:
         return nullcontext(enter_result=False)
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
-        """Return None: no exit is ever missed."""
+        """Return the exit status of a process that has exited."""
+        process = self.running.get(directory)
+        return process.result() if process and process.done() and not process.cancelled() else None
 
     def _start(self, directory: Path) -> MonitoredProcess:
         if self.failure is not None:

@@ -128,7 +128,12 @@ class Conmon:
                 stream.close()
                 raise
         stream.watch_process(sync_message.data)
-        return save_identity(spec.directory, spawned.pid, sync_message.data), stream
+        try:
+            return save_identity(spec.directory, spawned.pid, sync_message.data), stream
+        except OSError:
+            # The process runs, so the caller must wait for it, although the exec root is full.
+            started = pidfd.start_time(spawned.pid) or 0
+            return MonitoredProcess(spec.directory, spawned.pid, started, sync_message.data), stream
 
     async def attach(self, directory: Path) -> ConmonStream:
         """Connect to a created or running process. Errors: Internal if its monitor is gone."""

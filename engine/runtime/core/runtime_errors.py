@@ -8,6 +8,9 @@ from skep.api.errors import InvalidArgument
 
 _NOT_FOUND = ("executable file not found", "no such file or directory")
 _NOT_EXECUTABLE = ("permission denied", "is a directory")
+_NO_MESSAGE = "the runtime failed without an error message"
+# A lack of memory or of processes is not listed: the container's own limits cause these too.
+_HOST_FAULTS = ("no space left on device", "too many open files in system", _NO_MESSAGE)
 
 
 class RuntimeFailed(InvalidArgument):
@@ -36,7 +39,7 @@ def parse_last_error(log: bytes, stderr: str) -> str:
             continue
         if entry.level in {"error", "fatal"} and entry.msg:
             return entry.msg
-    return stderr.strip().removeprefix("time=") or "the runtime failed without an error message"
+    return stderr.strip().removeprefix("time=") or _NO_MESSAGE
 
 
 def exit_code_for_error(message: str) -> int:
@@ -47,6 +50,13 @@ def exit_code_for_error(message: str) -> int:
     if any(text in lowered for text in _NOT_EXECUTABLE):
         return 126
     return 128
+
+
+def find_host_fault(error: RuntimeFailed) -> str:
+    """Return the host's fault that has failed an exec; "" if the cause may be in the container."""
+    if error.exit_code == 128:  # the runtime or the monitor itself is missing
+        return error.message
+    return next((text for text in _HOST_FAULTS if text in error.message.lower()), "")
 
 
 def format_create_error(message: str, runtime: str) -> str:

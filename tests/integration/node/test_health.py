@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import time
 
 from tests.integration.node.node import Node
@@ -109,3 +110,29 @@ def test_probing_resumes_after_a_daemon_crash(killable_daemon: Node) -> None:
     assert health_of(killable_daemon, "ill")["Status"] == "unhealthy"
     killable_daemon.docker("exec", "ill", "touch", "/ok")
     wait_for_health(killable_daemon, "ill", "healthy")
+
+
+def test_full_exec_root_leaves_the_health_as_it_was(daemon: Node) -> None:
+    """With each further page of room, a later step of the probe fails."""
+    check = ("--health-cmd", "true", "--health-interval", "50ms", "--health-retries", "1")
+    container_id = daemon.docker("run", "-d", *check, *SLEEPER).stdout.strip()
+    wait_for_health(daemon, container_id, "healthy")
+    execs = daemon.root / "exec/containers" / container_id / "exec"
+
+    def count_probes() -> int:
+        return len(list_event_actions(daemon, container_id, "exec_start"))
+
+    daemon.docker("pause", container_id)  # the mount must not hide the files of a probe
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", execs], check=True)
+    try:
+        daemon.docker("unpause", container_id)
+        for size in ("4k", "8k", "12k", "16k", "1m"):
+            subprocess.run(["mount", "-o", f"remount,size={size}", execs], check=True)
+            enough = count_probes() + 2
+            wait_until(lambda enough=enough: count_probes() >= enough, "two more probes")
+
+        events = list_event_actions(daemon, container_id, "health_status")
+        assert events == ["health_status: healthy"]
+        assert "container.probe_not_run" in daemon.log.read_text()
+    finally:
+        subprocess.run(["umount", "--lazy", execs], check=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from pathlib import Path
 
 import pytest
@@ -10,10 +11,11 @@ from msgspec.structs import replace
 
 from engine.containers.core.container_state import Status
 from engine.containers.core.health import HealthState, HealthStatus
-from engine.containers.health import watch_health
+from engine.containers.health import list_probe_problems, watch_health
 from engine.runtime.core.mount_record import MountRecord
 from engine.runtime.core.runtime_errors import RuntimeFailed
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.errors import Internal
 from skep.api.types.containers import ContainerConfig, HealthConfig
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 
@@ -92,7 +94,65 @@ async def test_probe_is_killed_at_its_timeout(harness: ContainerHarness) -> None
     assert health(harness).results[0].output == "Health check exceeded timeout (2s)"
 
 
-async def test_probe_that_cannot_start_is_a_failure(harness: ContainerHarness) -> None:
+@pytest.mark.parametrize(
+    "failure",
+    [
+        Internal("the monitor did not start in time"),
+        OSError(errno.EMFILE, "Too many open files"),
+        RuntimeFailed("write /run/skep/pid: no space left on device", 126),
+        RuntimeFailed("runc: executable file not found in $PATH", 128),
+    ],
+)
+async def test_probe_that_the_node_cannot_start_is_the_nodes_problem(harness, failure) -> None:
+    await pass_time(harness, 10)
+    await end_probe(harness, 0)
+    before = health(harness)
+
+    for seconds in (10, 3):
+        harness.monitor.failure = failure
+        await pass_time(harness, seconds)
+
+    assert health(harness) == before
+    assert [problem.reason for problem in list_probe_problems(harness.env)] == ["check-failed"]
+
+    harness.monitor.failure = None
+    await pass_time(harness, 3)
+    await end_probe(harness, 1)
+
+    assert health(harness).status is HealthStatus.UNHEALTHY
+    assert list_probe_problems(harness.env) == []
+
+
+async def test_probe_whose_exit_code_is_lost_leaves_the_health(harness) -> None:
+    await pass_time(harness, 10)
+    await end_probe(harness, None)
+
+    assert health(harness) == HealthState()
+
+
+async def test_probe_that_ended_while_the_daemon_stood_still_has_not_timed_out(harness) -> None:
+    await pass_time(harness, 10)
+    directory = harness.monitor.execs[-1].directory
+    (unread_stream,) = harness.monitor.streams.pop(directory)
+    harness.monitor.exit(directory, 0)
+
+    await pass_time(harness, 60)
+    unread_stream.end()
+    await _settle()
+
+    assert health(harness).status is HealthStatus.HEALTHY
+
+
+async def test_unreadable_container_fails_its_probe(harness) -> None:
+    harness.monitor.failure = Internal("cannot read /etc/passwd of the container")
+    harness.monitor.failure.__cause__ = OSError(errno.EIO, "Input/output error")
+
+    await pass_time(harness, 10)
+
+    assert health(harness).status is HealthStatus.UNHEALTHY
+
+
+async def test_command_that_the_image_lacks_is_a_failure(harness: ContainerHarness) -> None:
     """The runtime's error becomes the probe's output."""
     harness.monitor.failure = RuntimeFailed("no such program", 127)
 
