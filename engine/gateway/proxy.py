@@ -18,7 +18,7 @@ class Proxy(Protocol):
     """
 
     async def start(self, namespace_path: str) -> None:
-        """Adopt the running proxy with its routes, or start one; restart it whenever it dies.
+        """Adopt the running proxy with its routes, or start one; restart it if it dies or hangs.
 
         Errors:  Unsupported if the binary is missing or too old; Internal.
         """

@@ -16,12 +16,13 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 
 from engine.gateway.core.haproxy.config import PGID_FILE, SCRIPT, HostCapabilities
 from engine.networks.adapters.netns import enter_network
+from engine.runtime.adapters import pidfd
 from engine.runtime.adapters.cgroup import move_to_cgroup
 from skep.api.errors import Unsupported
 
@@ -32,6 +33,16 @@ _MAX_THREADS: Final = 8
 _TIMEOUT_S: Final = 30
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _NAMESPACE_FILE: Final = "namespace"
+# Indexes into `pidfd.read_stat_fields`.
+_STATE, _GROUP, _USER_TIME, _SYSTEM_TIME, _START_TIME = 0, 2, 11, 12, 19
+
+
+class WorkerSample(NamedTuple):
+    """A worker's CPU time, and whether one of its threads is runnable or waits for the disk."""
+
+    pid: int
+    cpu_ticks: int
+    is_busy: bool
 
 
 def find_binary() -> str:
@@ -103,6 +114,19 @@ def assemble_config(directory: Path) -> None:
     subprocess.run(
         ["/bin/sh", SCRIPT], cwd=directory, env=environment, check=True, timeout=_TIMEOUT_S
     )
+
+
+def sample_worker(directory: Path) -> WorkerSample | None:
+    """Sample the group's newest process, which is the current worker; None if there is none."""
+    group_id = (directory / PGID_FILE).read_bytes().strip()
+    stats = {int(n): pidfd.read_stat_fields(int(n)) for n in os.listdir("/proc") if n.isdigit()}
+    members = [pid for pid, fields in stats.items() if fields and fields[_GROUP] == group_id]
+    if not members:
+        return None
+    pid = max(members, key=lambda member: (int(stats[member][_START_TIME]), member))
+    threads = (pidfd.read_stat_fields(int(name)) for name in os.listdir(f"/proc/{pid}/task"))
+    is_busy = any(fields[_STATE] in (b"R", b"D") for fields in threads if fields)
+    return WorkerSample(pid, int(stats[pid][_USER_TIME]) + int(stats[pid][_SYSTEM_TIME]), is_busy)
 
 
 def kill(directory: Path) -> None:

@@ -35,6 +35,7 @@ from engine.gateway.haproxy.launcher import HaProxyLauncher, wait_for_exit
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.traffic_reader import TrafficReader
+from engine.gateway.haproxy.watchdog import kill_when_hung
 from engine.gateway.haproxy.worker import HaProxyWorker
 from engine.gateway.passwords.checker import serve_password_checks
 from engine.runtime.adapters import pidfd
@@ -86,7 +87,7 @@ class HaProxy:
         self._failure = ""
 
     async def start(self, namespace_path: str) -> None:
-        """Adopt the running proxy with its routes, or start one; restart it whenever it dies."""
+        """Adopt the running proxy with its routes, or start one; restart it if it dies or hangs."""
         await self.detach()
         async with self._lock:
             with _translate_errors("start"):
@@ -99,7 +100,9 @@ class HaProxy:
                 if is_adopted := process.is_running(self._directory):
                     self._traffic.adopt()
                 try:
-                    await self._synchronize()
+                    await wait_first(
+                        self._synchronize(), kill_when_hung(self._directory, self._api, self._clock)
+                    )
                 except OSError:
                     if not is_adopted:
                         await self._launcher.kill()
@@ -109,6 +112,7 @@ class HaProxy:
             self._watcher = asyncio.create_task(
                 wait_first(
                     self._watch(),
+                    kill_when_hung(self._directory, self._api, self._clock),
                     self._dead_connections.run(self._namespace),
                     self._collector.run(self._namespace),
                     serve_password_checks(self._directory / CHROOT, self._clock),

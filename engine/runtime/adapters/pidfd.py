@@ -15,17 +15,17 @@ def start_time(pid: int) -> int | None:
 
     This is field 22 of /proc/PID/stat. A zombie counts as nonexistent.
     """
-    fields = _read_stat_fields(pid)
+    fields = read_stat_fields(pid)
     return int(fields[19]) if fields else None
 
 
 def parent(pid: int) -> int | None:
     """Return the pid of a process's parent, or None if the process does not exist."""
-    fields = _read_stat_fields(pid)
+    fields = read_stat_fields(pid)
     return int(fields[1]) if fields else None
 
 
-def _read_stat_fields(pid: int) -> list[bytes]:
+def read_stat_fields(pid: int) -> list[bytes]:
     """Return the /proc/PID/stat fields after the command name, or [] if the process has exited."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:

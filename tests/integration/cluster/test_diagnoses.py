@@ -169,7 +169,7 @@ def test_disconnected_task_is_named_until_it_is_replaced(swarm: Cluster, manager
     manager.docker("service", "rm", "cache")
 
 
-def test_stopped_gateway_is_named(swarm: Cluster, manager: Host) -> None:
+def test_stopped_gateway_is_restarted(swarm: Cluster, manager: Host) -> None:
     worker = swarm[1]
     route = ("--label=skep.http.port=80", "-p", "8082:80")
     create_service(manager, "site", "--mode=global", *route, *_SERVE)
@@ -183,8 +183,6 @@ def test_stopped_gateway_is_named(swarm: Cluster, manager: Host) -> None:
     pids = list_proxies()
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
-    try:
-        wait_for_problem(manager, f"gateway-silent {worker.hostname}: ")
-    finally:
-        for pid in pids:
-            os.kill(pid, signal.SIGCONT)
+
+    wait_until(lambda: len({*list_proxies()} - {*pids}) == 2, "a new master and worker", 60)
+    assert {*list_proxies()}.isdisjoint(pids)

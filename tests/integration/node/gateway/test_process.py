@@ -16,6 +16,7 @@ from aiohttp import ClientError
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.haproxy import process
+from engine.gateway.haproxy.launcher import wait_for_exit
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from engine.runtime.adapters import pidfd
@@ -77,6 +78,18 @@ async def test_new_daemon_adopts_the_proxy_without_a_lost_request(harness: Gatew
     assert (harness.proxy.get_route_port("web"), harness.proxy.get_route_port("old")) == (port, 0)
     assert report.instance == instance
     assert sum(row.count.requests for row in report.counts) == answers.total()
+
+
+@pytest.mark.slow
+async def test_hung_worker_is_replaced_with_its_routes(harness: GatewayHarness) -> None:
+    await harness.serve("a")
+    pid = await worker_pid(harness)
+
+    os.kill(pid, signal.SIGSTOP)
+
+    assert await wait_for_exit(pid, 60)
+    await wait_until_replaced(harness, pid)
+    assert await harness.get() == "a"
 
 
 async def test_killed_worker_and_master_restart_without_a_daemon(harness: GatewayHarness) -> None:
