@@ -113,10 +113,13 @@ def describe_broken_paths(
 
 
 def describe_stopped_manager(status: SwarmStatus) -> list[NodeProblem]:
-    """Return a problem while the node's manager is restarting after an error."""
-    if status.manager is not ManagerPhase.STARTING or not status.error:
+    """Return a problem if the node's manager has stopped after an error, or was removed."""
+    if status.error and status.manager is ManagerPhase.STARTING:
+        message = f"its own manager has stopped, and is started again: {status.error}"
+    elif status.error and status.manager is ManagerPhase.ABSENT and status.is_manager:
+        message = f"it has the role of a manager, and runs none: {status.error}"
+    else:
         return []
-    message = f"its own manager has stopped, and is started again: {status.error}"
     return [NodeProblem(reason="manager-stopped", message=message)]
 
 

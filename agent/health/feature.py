@@ -6,9 +6,11 @@ from functools import partial
 from typing import Final
 
 from agent.feature import NodeContext, NodeFeature
+from agent.health.diagnosis import describe_stopped_manager
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
 from agent.health.ports import check_port_conflicts
+from agent.health.reporter import HealthReporter
 from agent.health.task_resources import TaskResourceMonitor
 from agent.health.tasks import check_paused_tasks
 from agent.hooks import HeartbeatHooks, Hooks
@@ -23,9 +25,10 @@ def build_hooks(health: HealthMonitor, clock: Clock) -> Hooks:
     """Return the hooks that run the checks, report the problems, and compare the clocks."""
     sent_ns = 0
 
-    def note_send_time(_request: HeartbeatRequest) -> None:
+    def fill_heartbeat(request: HeartbeatRequest) -> None:
         nonlocal sent_ns
         sent_ns = clock.now_ns()
+        request.repeats_health_reports = True
 
     def compare_clocks(response: HeartbeatResponse) -> None:
         health.clock_offset.record(sent_ns, clock.now_ns(), response.time_ms * 1_000_000)
@@ -35,10 +38,18 @@ def build_hooks(health: HealthMonitor, clock: Clock) -> Hooks:
 
     return Hooks(
         loops={"health checks": health.repeat_checks},
-        session_loops=lambda link: {"health reports": partial(health.run, link)},
+        session_loops=lambda link: {"health reports": HealthReporter(health, link).run},
         on_settings=on_settings,
-        heartbeat=HeartbeatHooks("clock check", fill=note_send_time, on_response=compare_clocks),
+        heartbeat=HeartbeatHooks("clock check", fill=fill_heartbeat, on_response=compare_clocks),
     )
+
+
+def create_monitor(context: NodeContext) -> HealthMonitor:
+    """Add the monitor, with the sources that need no engine."""
+    health, node = context.add(HealthMonitor(context.clock)), context.node
+    health.add_problem_source("the node", node.list_problems)
+    health.add_problem_source("the manager", lambda: describe_stopped_manager(node.status))
+    return health
 
 
 def _create(context: NodeContext) -> Hooks:
@@ -47,12 +58,11 @@ def _create(context: NodeContext) -> Hooks:
         containers.settings.current.data_root,
         containers.settings.current.exec_root,
     )
-    health = context.add(HealthMonitor(context.clock, context.random))
+    health = create_monitor(context)
     disks = context.add(
         DiskSpaceMonitor(data_root, exec_root, lambda: node.status.is_manager, context.clock)
     )
     membership = context.get(SwarmMembership)
-    health.add_problem_source("the node", node.list_problems)
     health.add_problem_source("the addresses", lambda: membership.address_problems)
     health.add_problem_source("the host's network", engine.keeper.list_problems)
     health.add_problem_source("the disks", disks.list_problems)

@@ -1,18 +1,15 @@
-"""Collect the node's health problems, and report them to the leader."""
+"""Collect the node's health problems from their sources and checks."""
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final, Never, TypeVar
 
-import msgspec
 import structlog
 from msgspec.structs import replace
 
-from agent.link.link import Link
-from protos import calls
-from protos.skep.v1.dispatcher_pb2 import ReportHealthRequest, ReportHealthResponse
 from skep.api.types.node_health import (
     BrokenPath,
     HealthReport,
@@ -20,14 +17,12 @@ from skep.api.types.node_health import (
     TaskProblem,
     sanitize_report,
 )
-from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-_POLL_INTERVAL_S: Final = 1.0
 _CHECK_INTERVAL_S: Final = 7.0
 _RECHECK_INTERVAL_S: Final = 2.0  # shorter, so that a problem clears soon after it is fixed
 _CHECK_TIMEOUT_S: Final = 10.0
@@ -79,14 +74,15 @@ class HealthMonitor:
     list_unreachable_peers:  returns warnings for `skep doctor`, except about the given nodes.
     """
 
-    def __init__(self, clock: Clock, random: RandomSource) -> None:
+    def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._random = random
         self._problem_sources: dict[str, Callable[[], Iterable[NodeProblem]]] = {}
         self._path_sources: dict[str, Callable[[], Iterable[BrokenPath]]] = {}
         self._probes: dict[str, Callable[[], Awaitable[Iterable[BrokenPath]]]] = {}
         self._checks: dict[str, Callable[[], Awaitable[Iterable[NodeProblem]]]] = {}
         self._check_results: dict[str, Iterable[NodeProblem]] = {}
+        self._checked_s = math.inf
+        self._pending_sources: dict[str, Callable[[], bool]] = {}
         self.jitter_s = 0.0
         self.get_link_mtu: Callable[[], int] = lambda: 0
         self.list_task_problems: Callable[[], Iterable[TaskProblem]] = tuple
@@ -108,6 +104,19 @@ class HealthMonitor:
         """Register a check that does I/O. It runs periodically and when `skep doctor` is run."""
         self._checks[name] = check
         self.add_problem_source(name, lambda: self._check_results.get(name, ()))
+
+    def add_pending_source(self, name: str, is_pending: Callable[[], bool]) -> None:
+        """Register a function that returns True while the state of `name` is not known."""
+        self._pending_sources[name] = is_pending
+
+    def is_complete(self) -> bool:
+        """Return whether a report without problems would show that the node works."""
+        is_pending = any(is_pending() for is_pending in self._pending_sources.values())
+        return not is_pending and self._checks.keys() <= self._check_results.keys()
+
+    def get_age_s(self) -> float:
+        """Return the time since the last finished round of checks began; 0 before the first."""
+        return max(self._clock.now_s() - self._checked_s, 0)
 
     def set_path_source(
         self,
@@ -148,45 +157,19 @@ class HealthMonitor:
     async def repeat_checks(self) -> Never:
         """Run the checks periodically until cancelled, even while disconnected from the leader."""
         while True:
+            await self._run_checks()
             has_problems = any(self._check_results.values())
             await self._clock.sleep(_RECHECK_INTERVAL_S if has_problems else _CHECK_INTERVAL_S)
-            await self._run_checks()
 
     async def _run_checks(self) -> None:
+        started_s = self._clock.now_s()
         for name, check in self._checks.items():
             try:
                 async with asyncio.timeout(_CHECK_TIMEOUT_S):
                     self._check_results[name] = [*await check()]
             except Exception as error:  # a failed check is reported as a problem
                 self._check_results[name] = [describe_failed_check(name, error)]
-
-    async def run(self, link: Link) -> Never:
-        """Send the health report to the leader whenever the report changes.
-
-        The leader discards a node's report when the session ends, so a healthy node does not need
-        to send an initial report.
-        """
-
-        def to_request(report: HealthReport) -> ReportHealthRequest:
-            return ReportHealthRequest(
-                session_id=link.session_id, report=msgspec.msgpack.encode(report)
-            )
-
-        async def build() -> ReportHealthRequest:
-            return to_request(self.build_report())
-
-        async def wait_for_change(sent: ReportHealthRequest) -> None:
-            await self._clock.sleep(_POLL_INTERVAL_S)
-            if self.jitter_s and await build() != sent:
-                await self._clock.sleep(self.jitter_s * self._random())
-
-        def keep_hostnames(response: ReportHealthResponse) -> None:
-            self.hostnames = dict(response.hostnames)
-
-        healthy = to_request(HealthReport())
-        await link.report(
-            calls.REPORT_HEALTH, build, wait_for_change, assumed=healthy, on_response=keep_hostnames
-        )
+        self._checked_s = started_s
 
 
 def _collect(sources: dict[str, Callable[[], Iterable[T]]], failures: list[NodeProblem]) -> list[T]:

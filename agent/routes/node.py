@@ -9,7 +9,7 @@ from typing import Annotated
 from starlette.requests import Request
 
 from agent.access.audit import NodeAudit
-from agent.health.diagnosis import describe_stopped_manager, diagnose_node, raise_after
+from agent.health.diagnosis import diagnose_node, raise_after
 from agent.networks.operations import NodeNetworksEnv
 from agent.startup.origin import set_node_level
 from agent.swarm.core.swarm_status import ManagerPhase
@@ -67,8 +67,8 @@ async def list_problems(env: SwarmEnv, should_probe_paths: bool) -> list[Finding
 
 
 async def _check_local_manager(env: SwarmEnv) -> list[NodeProblem]:
-    if (status := env.membership.status).manager is not ManagerPhase.SERVING:
-        return describe_stopped_manager(status)
+    if env.membership.status.manager is not ManagerPhase.SERVING:
+        return []
     try:
         request = ManagerRequest(b"GET", b"/health/live")
         await wait_first(fetch(env.manager, request), raise_after(env.clock))

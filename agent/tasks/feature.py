@@ -65,6 +65,7 @@ def _create(context: NodeContext) -> Hooks:
     )
     context.add(worker.log_publisher)
     health = context.get(HealthMonitor)
+    health.add_pending_source("the tasks", worker.has_unreported_tasks)
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
     check_networks = partial(
         check_disconnected_tasks, worker.list_running_tasks, containers.store.all

@@ -25,6 +25,11 @@ class Reporter:
         self._has_pending = asyncio.Event()
         self._dequeued = Notifier()
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether a manager has received every status."""
+        return not self._pending
+
     def report(self, task_id: str, status: TaskStatus) -> None:
         """Enqueue a status, replacing any unsent status of the same task."""
         self._pending[task_id] = status

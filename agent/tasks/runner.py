@@ -105,6 +105,13 @@ class TaskRunner:
         """The id of the task's container while it exists."""
         return self._controller.container_id
 
+    def has_unnoticed_exit(self) -> bool:
+        """Return whether the status says RUNNING although the container's process is gone."""
+        if self.status.State is not TaskState.RUNNING:
+            return False
+        container = self._controller.inspect()
+        return container is not None and not container.pid
+
     def update(self, task: AssignedTask) -> None:
         """Update the task's desired state. The spec is only updated for a reload."""
         if self.reloader is not None and task.ReloadNumber != self.task.ReloadNumber:

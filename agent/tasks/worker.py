@@ -108,6 +108,7 @@ class TaskWorker:
         self._runner_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
+        self._has_assignments = self._has_caught_up = False
         self._disk = DiskFailureMonitor(env.records, env.clock)
         # Tasks and networks not yet persisted, because the session was lost or the disk failed.
         self._unsaved_task_ids: set[str] = set()
@@ -141,6 +142,15 @@ class TaskWorker:
     def error_message(self) -> str:
         """The error that keeps the node from accepting new tasks; "" if there is none."""
         return self._disk.error_message
+
+    def has_unreported_tasks(self) -> bool:
+        """Return whether the leader still lacks task statuses from before this session."""
+        self._has_caught_up = self._has_caught_up or (
+            self._has_assignments
+            and self._reporter.is_idle
+            and not any(runner.has_unnoticed_exit() for runner in self._runners.values())
+        )
+        return not self._has_caught_up
 
     def list_running_tasks(self) -> list[RunningTask]:
         """Return the running tasks that have a container and are not being stopped."""
@@ -292,7 +302,11 @@ class TaskWorker:
         A cluster restored from a backup may not know all stored tasks, and rejects their statuses.
         """
         await assignments_received.wait()
-        await self._reporter.run(link)
+        self._has_assignments = True
+        try:
+            await self._reporter.run(link)
+        finally:
+            self._has_assignments = self._has_caught_up = False
 
     async def _receive_assignments(self, link: Link, assignments_received: asyncio.Event) -> None:
         messages: list[AssignmentsMessage] = []

@@ -18,6 +18,8 @@ from typing import Any
 
 import msgspec
 
+from agent.health.monitor import HealthMonitor
+from agent.health.reporter import HealthReporter
 from agent.inventory.reporter import VolumeReporter
 from agent.link.core.manager_link import ManagerPeers
 from agent.link.grpc_connection import GrpcConnector
@@ -185,6 +187,7 @@ class SimulatedAgent:
                 )
             ),
             _share_images(link),
+            HealthReporter(HealthMonitor(link.clock), link).run(),
             VolumeReporter(lambda: _VOLUMES, Notifier(), link.clock).run(link),
         ]
 
@@ -194,7 +197,9 @@ class SimulatedAgent:
             usage = wire.UsageReport()
         else:
             self._sampled_s = time.monotonic()
-        request = wire.HeartbeatRequest(session_id=link.session_id, usage=usage)
+        request = wire.HeartbeatRequest(
+            session_id=link.session_id, usage=usage, repeats_health_reports=True
+        )
         if self.gateway is not None:
             request.traffic.extend(self.gateway.take_report())
         response = await link.call(calls.HEARTBEAT, request)

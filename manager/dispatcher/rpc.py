@@ -17,6 +17,7 @@ from manager.dispatcher.core.session_info import SessionInfo, WeightedPeer
 from manager.dispatcher.env import DispatcherEnv
 from manager.dispatcher.loop import DispatchLoop
 from manager.feature import FeatureEnv, on_any_manager, on_leader
+from manager.health.core.evidence import Evidence, get_report_period_s
 from manager.loops.term import Term
 from manager.state.queries.node_status import Registration
 from protos import calls
@@ -83,6 +84,9 @@ def record_heartbeat(term: Term, caller: Caller, request: HeartbeatRequest) -> H
     """Record a heartbeat with its samples. Errors: NoSession."""
     sessions, node_id = term.get(AgentSessions), caller.node_id
     period_s = sessions.heartbeat(node_id, request.session_id)
+    if not request.repeats_health_reports:
+        now_s = term.clock.now_s()
+        sessions.health.evidence[node_id] = Evidence(now_s, now_s, period_s)
     sessions.connections.record(node_id, connections_from_wire(request))
     sessions.record_usage(node_id, usage_from_wire(request))
     sessions.record_traffic(node_id, partial(traffic_from_wire, request))
@@ -139,7 +143,14 @@ def report_health(term: Term, caller: Caller, request: ReportHealthRequest) -> R
     report = decode_value(request.report, HealthReport)
     sessions.record_link_mtu(node_id, report.link_mtu_bytes)
     sessions.health.put(node_id, msgspec.structs.replace(report, link_mtu_bytes=0))
-    return ReportHealthResponse(hostnames=sessions.list_peer_hostnames(node_id))
+    now_s, period_s = term.clock.now_s(), get_report_period_s(len(term.store.view().nodes))
+    if request.is_complete:
+        sessions.health.evidence[node_id] = Evidence(now_s - request.age_ms / 1000, now_s, period_s)
+    elif request.HasField("is_complete"):
+        sessions.health.evidence.pop(node_id, None)
+    return ReportHealthResponse(
+        hostnames=sessions.list_peer_hostnames(node_id), period_ms=round(period_s * 1000)
+    )
 
 
 HANDLERS: Final = (

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
@@ -22,10 +23,11 @@ FindingCheck: TypeAlias = Callable[[], Iterable[Finding]]
 
 
 class FindingSubject(Struct, frozen=True):
-    """The object that findings are about."""
+    """The object that findings are about, and the node at which their problem lies."""
 
     kind: str
     name: str = ""
+    node_id: str = ""
 
     def report(self, level: FindingLevel, reason: str, message: str, command: str) -> Finding:
         """Return a finding, with its message truncated to one short line."""
@@ -36,7 +38,14 @@ class FindingSubject(Struct, frozen=True):
             Name=self.name,
             Message=sanitize_line(message),
             Command=command,
+            NodeID=self.node_id,
         )
+
+    def report_unknown(
+        self, level: FindingLevel, reason: str, message: str, command: str
+    ) -> Finding:
+        """Return a finding that says that evidence is missing."""
+        return replace(self.report(level, reason, message, command), IsUnknown=True)
 
 
 def is_recent(time_ns: int, now_ns: int) -> bool:

@@ -221,12 +221,6 @@ FINDING_DETAILS: Final = BehaviorChange(
     "also has the change that came just before it, and its task's last lines",
     level=CompatibilityLevel.V0_4,
 )
-NEW_LEADER_WARNING: Final = BehaviorChange(
-    "`skep status`, in the first 15 seconds of a new leader, if services had requests just before",
-    "does not mention that their requests are not judged yet",
-    "has the warning `incomplete`, so `--strict` exits with 1",
-    level=CompatibilityLevel.V0_4,
-)
 ROTATION_GATES: Final = BehaviorChange(
     "`rotate` or `rollback` of a secret or config, while its rollout waits to be promoted",
     "exits with 0, although the old tasks have the previous version",
@@ -334,6 +328,13 @@ EXPOSED_PORTS_OF_JOINED_NETWORK: Final = BehaviorChange(
     "is accepted",
     "is refused, as with Docker",
     needs_swarm=False,
+    level=CompatibilityLevel.V0_5,
+)
+GROUPED_FINDINGS: Final = BehaviorChange(
+    "the text of `skep status`",
+    "has an entry for each finding",
+    "counts the checks, marks findings as `unknown`, and lists the effects of a node's fault under "
+    "that fault",
     level=CompatibilityLevel.V0_5,
 )
 
@@ -732,6 +733,22 @@ EQUAL_REVISIONS: Final = _corrected_in_0_5(
     "a stack's rollback, if the previous revision equals the current one",
     "changes nothing, and exits with 0",
     "returns to the last revision that differs, or fails if there is none",
+)
+UNKNOWN_STATUS: Final = _corrected_in_0_5(
+    "`skep status`, while a node has no recent report, a check cannot run, or a new leader has not "
+    "judged the requests yet",
+    "exits with 0, at most with a warning",
+    "waits up to five seconds for the evidence, and then names the gap and exits with 1",
+)
+SERVICES_WITHOUT_TASKS: Final = _corrected_in_0_5(
+    "a service that has lost its last running task, while the replacement starts",
+    "is a change in progress for `skep status`, and a warning after 12 seconds",
+    "is an error; after 8 seconds if the task was stopped on purpose",
+)
+MISSING_MANAGERS: Final = _corrected_in_0_5(
+    "a node with the role of a manager, whose manager has stopped or was removed",
+    "may pass `skep status`",
+    "is an error of `skep status`",
 )
 
 

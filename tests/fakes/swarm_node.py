@@ -53,7 +53,7 @@ def create_node(
     }
     node = SwarmNode(NodeEnv(clock=clock, **defaults | env), state)
     components, worker, sync = Components(), idle_worker(clock), idle_wireguard(clock)
-    monitor = components.add(HealthMonitor(clock, lambda: 0.0))
+    monitor = components.add(HealthMonitor(clock))
     monitor.add_problem_source("the node", node.list_problems)
     hooks = [
         access.build_hooks(replica or AccessReplica(), node.writes),

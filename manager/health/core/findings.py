@@ -109,16 +109,13 @@ def check_node_problems(
         if problem.reason == "network-starting" and not _has_public_service(view):
             continue  # the node cannot tell that there is no public service to be affected
         level = Level.ERROR if problem.is_error else Level.WARNING
+        subjects, message = [FindingSubject("node", name) for name in names], problem.message
         if len(names) > _MAX_SEPARATE_NODES:
-            message = f"{join_names(names)}: {problem.message}"
-            command = format_doctor_command(min(names))
-            yield FindingSubject("cluster").report(level, problem.reason, message, command)
-            continue
-        for name in names:
-            subject = FindingSubject("node", name)
-            yield subject.report(
-                level, problem.reason, problem.message, format_doctor_command(name)
-            )
+            subjects, message = [FindingSubject("cluster")], f"{join_names(names)}: {message}"
+        for subject in subjects:
+            command = format_doctor_command(subject.name or min(names))
+            finding = subject.report(level, problem.reason, message, command)
+            yield replace(finding, IsUnknown=problem.reason == "check-failed")
 
 
 def _has_public_service(view: View) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
+from manager.health.core.evidence import Evidence
 from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, HealthReport, sanitize_report
 
 
@@ -40,11 +41,13 @@ class HealthReports:
     """The latest health report of each connected node that reports a fault.
 
     latest:     the reports by node id. Healthy nodes and release 0.3.0 nodes have no entry.
+    evidence:   by node id, when the report was last confirmed in the node's current session.
     listeners:  callbacks that receive a node's id after its report has changed.
     """
 
     def __init__(self) -> None:
         self.latest: dict[str, HealthReport] = {}
+        self.evidence: dict[str, Evidence] = {}
         self.listeners: list[Callable[[str], None]] = []
         self._paths_to: dict[str, dict[str, BrokenPath]] = {}
 
@@ -71,6 +74,7 @@ class HealthReports:
 
     def drop(self, node_id: str) -> None:
         """Forget the report of a node whose session has ended."""
+        self.evidence.pop(node_id, None)
         if node_id in self.latest:
             self.put(node_id, _HEALTHY)
 

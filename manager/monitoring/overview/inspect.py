@@ -85,7 +85,9 @@ async def _observe(
         has_leader=status.HasQuorum and not is_stale,
         leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
         partition_message=partition_message,
-        voters=[Voter(name, m.IsReachable, m.Address) for name, m in members if m.IsVoter],
+        voters=[
+            Voter(name, m.IsReachable, m.Address, m.NodeID) for name, m in members if m.IsVoter
+        ],
         unreachable_learners={
             name: m.Address for name, m in members if not m.IsVoter and not m.IsReachable
         },
@@ -96,6 +98,9 @@ async def _observe(
         ],
         gateway_reports=None if collector is None else dict(collector.reports.latest),
         health_reports={} if health is None else dict(health.latest),
+        evidence={} if health is None else dict(health.evidence),
+        now_s=manager.clock.now_s(),
+        member_ids={member.NodeID for member in status.Members},
         wireguard=env.observe_wireguard(),
         is_traffic_unjudged=verdicts is not None and verdicts.is_warming_up,
         traffic_problems={} if verdicts is None else dict(verdicts.problems),

@@ -43,15 +43,21 @@ ASSIGNMENT_KIND_NETWORK: AssignmentKind
 ASSIGNMENT_KIND_VOLUME: AssignmentKind
 
 class ReportHealthRequest(_message.Message):
-    __slots__ = ("session_id", "report")
+    __slots__ = ("session_id", "report", "is_complete", "age_ms", "number")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
+    IS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     report: bytes
-    def __init__(self, session_id: _Optional[str] = ..., report: _Optional[bytes] = ...) -> None: ...
+    is_complete: bool
+    age_ms: int
+    number: int
+    def __init__(self, session_id: _Optional[str] = ..., report: _Optional[bytes] = ..., is_complete: _Optional[bool] = ..., age_ms: _Optional[int] = ..., number: _Optional[int] = ...) -> None: ...
 
 class ReportHealthResponse(_message.Message):
-    __slots__ = ("hostnames",)
+    __slots__ = ("hostnames", "period_ms")
     class HostnamesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -60,8 +66,10 @@ class ReportHealthResponse(_message.Message):
         value: str
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     HOSTNAMES_FIELD_NUMBER: _ClassVar[int]
+    PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     hostnames: _containers.ScalarMap[str, str]
-    def __init__(self, hostnames: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    period_ms: int
+    def __init__(self, hostnames: _Optional[_Mapping[str, str]] = ..., period_ms: _Optional[int] = ...) -> None: ...
 
 class VolumesWatchRequest(_message.Message):
     __slots__ = ()
@@ -160,16 +168,18 @@ class Manager(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., address: _Optional[str] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("session_id", "connections", "usage", "traffic")
+    __slots__ = ("session_id", "connections", "usage", "traffic", "repeats_health_reports")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     TRAFFIC_FIELD_NUMBER: _ClassVar[int]
+    REPEATS_HEALTH_REPORTS_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     connections: ConnectionCounts
     usage: UsageReport
     traffic: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ..., traffic: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    repeats_health_reports: bool
+    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ..., traffic: _Optional[_Iterable[bytes]] = ..., repeats_health_reports: _Optional[bool] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ("period_ms", "counted_services", "usage_period_ms", "time_ms", "task_traffic_period_ms")

@@ -1,7 +1,7 @@
 """A node's health report: its broken network paths to other nodes, and its local problems.
 
-A node sends its report to the leader after every change. A healthy node's report is empty, so the
-leader's load grows with the number of faults, not with the size of the cluster.
+A node sends its report to the leader after every change, and repeats it every few seconds. A
+healthy node's report is empty.
 """
 
 from __future__ import annotations

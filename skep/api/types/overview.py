@@ -42,6 +42,11 @@ class Finding(Struct, frozen=True, kw_only=True):
     ServiceID:
               that task's service; set whenever `After` or `TaskID` is.
     Output:   a few of that task's last lines, preferably errors; only on request.
+    IsUnknown:
+              evidence is missing, so the object may or may not work.
+    Stack:    the stack of a service.
+    NodeID:   the node at which the problem lies, if there is one.
+    IsCause:  this fault of a node explains the other problems with its `NodeID`.
     """
 
     Level: FindingLevel
@@ -55,6 +60,26 @@ class Finding(Struct, frozen=True, kw_only=True):
     TaskID: str = ""
     ServiceID: str = ""
     Output: list[str] = field(default_factory=list)
+    IsUnknown: bool = False
+    Stack: str = ""
+    NodeID: str = ""
+    IsCause: bool = False
+
+
+class StatusCheckState(StrEnum):
+    """The verdict of one check of the overview."""
+
+    PASSED = "passed"
+    FAILED = "failed"
+    UNKNOWN = "unknown"
+
+
+class StatusCheck(Struct, frozen=True, kw_only=True):
+    """One check. `AgeSeconds` is the age of its oldest evidence; None if some is missing."""
+
+    Name: str
+    State: StatusCheckState
+    AgeSeconds: float | None = None
 
 
 class StatusAdvice(Struct, frozen=True, kw_only=True):
@@ -72,6 +97,9 @@ class Overview(Struct, frozen=True, kw_only=True):
     IsStale:  there is no leader, so the findings come from a state that may be outdated.
     Counts:   the number of findings of each level, including any truncated from the lists.
     Hazards:  volumes that a drain or a node failure would separate from their services.
+    Checks:   every check with its verdict; empty from managers before 0.5.0.
+    IsGrouped:
+              at the cluster's compatibility level, `skep status` groups problems by cause.
     """
 
     IsStale: bool
@@ -82,6 +110,8 @@ class Overview(Struct, frozen=True, kw_only=True):
     Changes: list[Finding]
     Hazards: list[Hazard] = field(default_factory=list)
     Advice: list[StatusAdvice] = field(default_factory=list)
+    Checks: list[StatusCheck] = field(default_factory=list)
+    IsGrouped: bool = False
 
 
 class NodeDiagnosis(Struct, frozen=True):

@@ -49,8 +49,7 @@ def create_hooks(context: NodeContext, machine: Machine) -> list[Hooks]:
 
 
 def _create_health(context: NodeContext, _machine: Machine) -> Hooks:
-    monitor = context.add(HealthMonitor(context.clock, context.random))
-    monitor.add_problem_source("the node", context.node.list_problems)
+    monitor = health.create_monitor(context)
     return health.build_hooks(monitor, context.clock)
 
 
@@ -103,6 +102,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
     )
     worker = TaskWorker(env)
     context.add(worker.log_publisher)
+    context.get(HealthMonitor).add_pending_source("the tasks", worker.has_unreported_tasks)
     return tasks.build_hooks(worker)
 
 

@@ -21,8 +21,8 @@ LONG_END_AFTER_S: Final = 600.0
 _WARM_UP_S: Final = 60.0
 """A new leader needs this long to hear from the nodes, and to miss those that are down."""
 
-_INCOMPLETE_REASONS: Final = ("check-failed", "incomplete", "no-leader")
-_UNSENT_REASONS: Final = ("notification-failed", "incomplete", "no-leader")
+_INCOMPLETE_REASONS: Final = ("check-failed", "incomplete", "no-leader", "node-silent")
+_UNSENT_REASONS: Final = ("notification-failed", "incomplete", "no-leader", "tasks-unknown")
 # One cause shows under several reasons while it develops, as a crash does between two restarts.
 _FAMILIES: Final = {
     "service": (
@@ -30,7 +30,7 @@ _FAMILIES: Final = {
         *("node-down", "node-disconnected", "slow-start", "start-delayed", "job-failed"),
         *("out-of-memory", "restarts"),
     ),
-    "node": ("node-down", "node-disconnected"),
+    "node": ("node-down", "node-disconnected", "node-silent"),
     "cluster": ("manager-unreachable", "quorum-at-risk", "backup-failed", "backup-late"),
     "volume": ("backup-failed", "backup-late", "backup-empty"),
 }
@@ -61,6 +61,7 @@ class ProblemTracker:
     def __init__(self, now_s: float) -> None:
         self.confirmed: dict[str, Finding] = {}
         self._lapsed: set[str] = set()
+        self._unknown: set[tuple[str, str]] = set()
         self._returned: dict[str, Finding] = {}
         self._seen_s: dict[str, tuple[float, float]] = {}
         self._warm_s = now_s + _WARM_UP_S
@@ -70,10 +71,13 @@ class ProblemTracker:
     def observe(self, findings: Iterable[Finding], now_s: float) -> None:
         """Record the result of all checks. `findings` has the most severe first."""
         current: dict[str, Finding] = {}
+        self._unknown.clear()
         for finding in findings:
             if finding.Kind == "cluster" and finding.Reason in _INCOMPLETE_REASONS:
                 self._blind_until_s = max(self._blind_until_s, now_s)
-            if finding.Level in _CONFIRM_AFTER_S and finding.Reason not in _UNSENT_REASONS:
+            if finding.IsUnknown:
+                self._unknown.add((finding.Kind, finding.Name))
+            if _is_worth_an_alert(finding):
                 current.setdefault(compute_key(finding), finding)
         for key, finding in current.items():
             first_s, last_s = self._seen_s.get(key, (now_s, now_s))
@@ -100,7 +104,9 @@ class ProblemTracker:
         """
         if (finding := self._returned.get(alert.key)) is not None:
             return _name_change(finding.After) not in ("", _name_change(alert.after))
-        is_doubtful = alert.is_recurring or not is_certain
+        is_doubtful = (
+            alert.is_recurring or not is_certain or (alert.kind, alert.name) in self._unknown
+        )
         _, last_s = self._seen_s.get(alert.key, (-inf, -inf))
         absent_s = self._now_s - max(last_s, self._blind_until_s)
         return absent_s >= (LONG_END_AFTER_S if is_doubtful else END_AFTER_S)
@@ -109,6 +115,12 @@ class ProblemTracker:
         # The judge of traffic has waited for enough evidence already.
         delay_s = 0 if finding.Reason in TRAFFIC_REASONS else _CONFIRM_AFTER_S[finding.Level]
         return self._now_s - self._seen_s[key][0] >= delay_s
+
+
+def _is_worth_an_alert(finding: Finding) -> bool:
+    is_explained = finding.Reason == "node-silent" and finding.NodeID and not finding.IsCause
+    is_problem = finding.Level in _CONFIRM_AFTER_S
+    return is_problem and not is_explained and finding.Reason not in _UNSENT_REASONS
 
 
 def _name_change(after: str) -> str:

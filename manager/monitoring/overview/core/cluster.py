@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -29,11 +29,12 @@ from skep.api.raft_timing import (
     ROUND_TRIPS_PER_TIMEOUT,
     clamp_ticks,
 )
-from skep.api.types.nodes import NodeAvailability
+from skep.api.types.nodes import NodeAvailability, NodeRole, NodeState
 from skep.api.types.overview import Finding, StatusAdvice
 from skep.api.types.overview import FindingLevel as Level
 from skep.pki.certificates import describe_weak_key, load_certificate
 from skep.pki.errors import BadCertificate
+from skep.process.times import SECOND_NS
 
 _STILL_SERVING_HINT = (
     "its containers still get traffic, so check its daemon and its link to the leader"
@@ -44,6 +45,7 @@ _MIN_SLOW_ROUND_TRIP_S: Final = 0.1  # TCP's delayed acknowledgements alone can 
 _MIN_ELECTIONS: Final = 3
 _ELECTION_WINDOW_S: Final = 300.0
 _STABLE_AFTER_S: Final = 30.0
+_JOIN_TIME_NS: Final = 30 * SECOND_NS
 
 
 class Voter(Struct, frozen=True):
@@ -52,6 +54,7 @@ class Voter(Struct, frozen=True):
     name: str
     is_reachable: bool
     address: str = ""
+    node_id: str = ""
 
 
 def check_quorum(
@@ -68,15 +71,17 @@ def check_quorum(
     if addresses := [voter.address for voter in voters if voter.address and not voter.is_reachable]:
         summary += f"; start their daemons, or open TCP to {join_names(addresses)}"
     command = "skep cluster status"
+    lost_id = next((voter.node_id for voter in voters if not voter.is_reachable), "")
+    subject = FindingSubject("cluster", node_id=lost_id)
     if partition_message:
         yield _CLUSTER.report(Level.ERROR, "leader-unreachable", partition_message, command)
     elif not has_leader or reachable < quorum:
         yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {summary}", command)
     elif unreachable and reachable == quorum:
         message = f"one more failure loses the quorum: {summary}"
-        yield _CLUSTER.report(Level.ERROR, "quorum-at-risk", message, command)
+        yield subject.report(Level.ERROR, "quorum-at-risk", message, command)
     elif unreachable:
-        yield _CLUSTER.report(Level.WARNING, "manager-unreachable", summary, command)
+        yield subject.report(Level.WARNING, "manager-unreachable", summary, command)
 
 
 def advise_on_quorum(view: View, voters: Sequence[Voter]) -> list[StatusAdvice]:
@@ -107,13 +112,29 @@ def check_learners(unreachable: Mapping[str, str]) -> Iterator[Finding]:
         )
 
 
+def check_members(view: View, member_ids: Collection[str], now_ns: int) -> Iterator[Finding]:
+    """Report the nodes that have long had a manager's role, but are no members of Raft."""
+    for node in view.nodes.scan():
+        if (
+            node.spec.Role == NodeRole.MANAGER
+            and node.id not in member_ids
+            and node.status.State == NodeState.READY
+            and now_ns - node.meta.updated_ns >= _JOIN_TIME_NS
+        ):
+            name = node.display_name
+            message = "it has the role of a manager, but no vote: demote it, and promote it again"
+            yield FindingSubject("node", name, node.id).report(
+                Level.WARNING, "manager-missing", message, f"docker node demote {shlex.quote(name)}"
+            )
+
+
 def check_nodes(view: View) -> Iterator[Finding]:
     """Report nodes that are down or unschedulable, and drains in progress."""
     for node in view.nodes.scan():
         takes_no_tasks = is_paused(node) or has_disk_fault(node)
         if node.drain is None and is_up(node) and not takes_no_tasks and not is_disconnected(node):
             continue
-        subject = FindingSubject("node", node.display_name)
+        subject = FindingSubject("node", node.display_name, node.id)
         is_unique = view.nodes.count(name=subject.name) == 1
         ref = shlex.quote(subject.name) if is_unique else node.id
         if not is_up(node):
@@ -124,9 +145,11 @@ def check_nodes(view: View) -> Iterator[Finding]:
             level = Level.WARNING if is_drained else Level.ERROR
             yield subject.report(level, "node-down", message, f"docker node ps {ref}")
         elif is_disconnected(node):
-            level = Level.ERROR if is_unreachable(node) else Level.WARNING
-            message = node.status.Message
-            yield subject.report(level, "node-disconnected", message, f"docker node ps {ref}")
+            details = "node-disconnected", node.status.Message, f"docker node ps {ref}"
+            if is_unreachable(node):
+                yield subject.report(Level.ERROR, *details)
+            else:
+                yield subject.report_unknown(Level.WARNING, *details)
         elif node.drain is not None and node.drain.state.is_active:
             drain = describe_drain(view, node)
             message = drain.Message if drain.Tasks else "draining"  # RBAC may hide the tasks

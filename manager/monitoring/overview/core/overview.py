@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,16 +16,20 @@ from manager.access.oidc.core.providers import check_providers
 from manager.data.status.core.findings import check_data, list_advice
 from manager.gateway.core.maintenance import check_maintenance
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
+from manager.health.core.evidence import Evidence
 from manager.health.core.findings import check_node_problems, check_paths
 from manager.identity.core.keyring import check_signing_keys
 from manager.images.core.findings import check_local_images
 from manager.monitoring.alerts.core.outbox import check_deliveries
+from manager.monitoring.overview.core.causes import mark_causes
+from manager.monitoring.overview.core.checks import CURRENT, MISSING, CheckResults
 from manager.monitoring.overview.core.cluster import (
     ManagerLink,
     Voter,
     advise_on_quorum,
     check_learners,
     check_manager_links,
+    check_members,
     check_nodes,
     check_quorum,
     check_root_key,
@@ -44,6 +48,7 @@ from manager.monitoring.overview.core.running_tasks import (
     group_task_problems,
 )
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
+from manager.monitoring.overview.core.silence import SilentNodes
 from manager.monitoring.overview.core.tasks import check_tasks
 from manager.orchestrator.data_loss.core.hazards import check_stranded_data, list_cluster_risks
 from manager.overload.core.lag import check_evictions, check_overload
@@ -57,7 +62,7 @@ from manager.tasks.core.index import SlotCounts
 from manager.trust.core.findings import check_trust
 from manager.wireguard.core.findings import check_wireguard
 from manager.wireguard.core.reports import Observed
-from skep.api.behavior_changes import NEW_LEADER_WARNING, SUGGESTED_COMMANDS
+from skep.api.behavior_changes import GROUPED_FINDINGS, SUGGESTED_COMMANDS
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.node_health import HealthReport
@@ -74,6 +79,8 @@ _KINDS: Final = (
 )
 _CLUSTER: Final = FindingSubject("cluster")
 
+_Checks: TypeAlias = Iterator[tuple[str, FindingCheck]]
+
 
 class Observations(Struct, frozen=True, kw_only=True):
     """Runtime state that is not stored. `gateway_reports` is None except on the leader.
@@ -84,6 +91,8 @@ class Observations(Struct, frozen=True, kw_only=True):
     secret_checks:       yields the checks for secrets; injected because secret sources do I/O.
     failed_checks:       maps the name of each check that could not run to its error message.
     loop_failures:       a message for each of this manager's loops that has failed.
+    member_ids:          the nodes that are members of Raft.
+    evidence:            the times of the nodes' reports, on the monotonic clock of `now_s`.
     """
 
     has_leader: bool
@@ -96,6 +105,9 @@ class Observations(Struct, frozen=True, kw_only=True):
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
     health_reports: Mapping[str, HealthReport] = {}
+    evidence: Mapping[str, Evidence] = {}
+    now_s: float = 0.0
+    member_ids: Collection[str] = ()
     wireguard: Observed | None = None
     is_traffic_unjudged: bool = False
     traffic_problems: Mapping[str, Sequence[TrafficProblem]] = {}
@@ -111,7 +123,8 @@ class Observations(Struct, frozen=True, kw_only=True):
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
     """Return the cluster's problems and the changes in progress."""
-    findings = list_findings(view, observed, now_ns)
+    results = _run_checks(view, observed, now_ns)
+    findings = _arrange(view, results.findings)
     counts = {level: sum(finding.Level is level for finding in findings) for level in Level}
     problem_count = counts[Level.ERROR] + counts[Level.WARNING]
     quorum_advice = (
@@ -126,13 +139,19 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         Changes=findings[problem_count:][:MAX_FINDINGS],
         Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
         Advice=[*quorum_advice, *list_advice(view)],
+        Checks=[*results.checks.values()],
+        IsGrouped=not is_change_disabled(view, GROUPED_FINDINGS),
     )
 
 
 def list_findings(view: View, observed: Observations, now_ns: int) -> list[Finding]:
     """Return all findings, the most severe first."""
+    return _arrange(view, _run_checks(view, observed, now_ns).findings)
+
+
+def _arrange(view: View, findings: list[Finding]) -> list[Finding]:
     findings = sorted(
-        _iter_findings(view, observed, now_ns),
+        mark_causes(view, findings),
         key=lambda f: (_LEVELS.index(f.Level), _KINDS.index(f.Kind), f.Name),
     )
     if is_change_disabled(view, SUGGESTED_COMMANDS):
@@ -140,38 +159,36 @@ def list_findings(view: View, observed: Observations, now_ns: int) -> list[Findi
     return findings
 
 
-def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[Finding]:
-    """Run all checks. A check that raises becomes a finding, and the others still run."""
-    failures = dict(observed.failed_checks)
-    for subject, check in _iter_checks(view, observed, now_ns):
-        try:
-            yield from check()
-        except Exception as error:
-            failures.setdefault(subject, f"{type(error).__name__}: {error}")
-    for subject, reason in failures.items():
-        message = f"the check of {subject} failed"
-        message += f": {reason}" if observed.has_cluster_wide_access else ""
-        yield _CLUSTER.report(Level.WARNING, "check-failed", message, "journalctl -u skep")
-    for message in observed.loop_failures:
-        yield _CLUSTER.report(Level.WARNING, "loop-failed", message, "skep doctor --bundle")
-    if observed.has_leader and observed.gateway_reports is None:
-        message = "the leader is slow or runs an older version: some checks were skipped"
-        yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep cluster status")
-    elif observed.is_traffic_unjudged and not is_change_disabled(view, NEW_LEADER_WARNING):
-        message = "the leader is new, and has not judged the services' requests yet"
-        yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep top traffic")
+def _run_checks(view: View, observed: Observations, now_ns: int) -> CheckResults:
+    results = CheckResults(may_read_errors=observed.has_cluster_wide_access)
+    for name, error in observed.failed_checks.items():
+        results.add_error(name, error)
+    results.run(_iter_manager_checks(view, observed, now_ns), CURRENT)
+    state_basis, report_basis = CURRENT if observed.has_leader else MISSING, MISSING
+    results.run(_iter_state_checks(view, observed, now_ns), state_basis)
+    if observed.has_leader and observed.gateway_reports is not None:
+        silent = SilentNodes(view, observed.evidence, observed.now_s)
+        report_basis = silent.basis
+        checks = ("nodes' reports", silent.check_nodes), ("services", silent.check_tasks)
+        results.run(checks, report_basis)
+    results.run(_iter_report_checks(view, observed, now_ns), report_basis)
+    return results
 
 
-def _iter_checks(
-    view: View, observed: Observations, now_ns: int
-) -> Iterator[tuple[str, FindingCheck]]:
-    reports, may_read_messages = observed.health_reports, observed.has_cluster_wide_access
+def _iter_manager_checks(view: View, observed: Observations, now_ns: int) -> _Checks:
+    """Yield the checks that rest on the managers' answers to this request."""
     check_voters = partial(check_quorum, observed.voters, observed.partition_message)
     yield "the quorum", partial(check_voters, has_leader=observed.has_leader)
     if observed.has_leader:
         yield "the new managers", partial(check_learners, observed.unreachable_learners)
+        yield "the new managers", partial(check_members, view, observed.member_ids, now_ns)
     yield "overload", partial(check_overload, observed.overload_lags_s)
     yield "the managers' links", partial(check_manager_links, view, observed.manager_links)
+    yield "the managers' loops", partial(_check_loops, observed)
+
+
+def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Checks:
+    """Yield the checks that rest on the replicated state, which a leader must confirm."""
     yield "lost nodes", partial(check_evictions, view)
     yield "versions", partial(check_versions, view)
     yield "the upgrade", partial(check_upgrade, view, now_ns)
@@ -184,28 +201,49 @@ def _iter_checks(
     yield "providers", partial(check_providers, observed.provider_failures)
     yield "scopes", partial(_check_scopes, view)
     yield "nodes", partial(check_nodes, view)
-    check_problems = partial(check_node_problems, view, reports, observed.leader_id)
-    yield "nodes' problems", partial(check_problems, may_read_messages=may_read_messages)
-    yield "the paths between nodes", partial(check_paths, view, reports)
-    yield "WireGuard", partial(check_wireguard, view, observed.wireguard, reports)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)
     yield "stacks", partial(check_stacks, view, now_ns)
     yield "signed images", partial(check_trust, view, observed.registry_mirrors, now_ns)
     yield "local images", partial(check_local_images, view, now_ns)
+    yield "volumes", partial(check_stranded_data, view)
+    yield "backups", partial(check_data, view, now_ns)
+    yield from observed.secret_checks(view, now_ns)
+    may_read_messages = observed.has_cluster_wide_access
+    yield "webhooks", partial(check_deliveries, view, has_cluster_wide_access=may_read_messages)
+
+
+def _iter_report_checks(view: View, observed: Observations, now_ns: int) -> _Checks:
+    """Yield the checks that rest on the nodes' reports, which only the leader has."""
+    reports, may_read_messages = observed.health_reports, observed.has_cluster_wide_access
+    yield "nodes' reports", partial(_check_leader, observed)
+    check_problems = partial(check_node_problems, view, reports, observed.leader_id)
+    yield "nodes' problems", partial(check_problems, may_read_messages=may_read_messages)
+    yield "the paths between nodes", partial(check_paths, view, reports)
+    yield "WireGuard", partial(check_wireguard, view, observed.wireguard, reports)
     summaries, changes = TaskSummaries(view), RecentChanges(view)
     task_problems = group_task_problems(view, reports)
     for service in view.services.scan():
         if not service.is_removed:
             reporter = ServiceReporter(view, service, changes, now_ns)
             problems = task_problems.get(service.id, ())
-            yield "a service", partial(_check_service, reporter, summaries, observed, problems)
-    yield "volumes", partial(check_stranded_data, view)
-    yield "backups", partial(check_data, view, now_ns)
-    yield from observed.secret_checks(view, now_ns)
+            yield "services", partial(_check_service, reporter, summaries, observed, problems)
     yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
-    yield "webhooks", partial(check_deliveries, view, has_cluster_wide_access=may_read_messages)
     yield "the gateway", partial(_check_gateway, view, observed.gateway_reports or {}, now_ns)
+
+
+def _check_loops(observed: Observations) -> Iterator[Finding]:
+    for message in observed.loop_failures:
+        yield _CLUSTER.report(Level.WARNING, "loop-failed", message, "skep doctor --bundle")
+
+
+def _check_leader(observed: Observations) -> Iterator[Finding]:
+    if observed.has_leader and observed.gateway_reports is None:
+        message = "the leader is slow or runs an older version: some checks were skipped"
+        yield _CLUSTER.report_unknown(Level.ERROR, "incomplete", message, "skep cluster status")
+    elif observed.is_traffic_unjudged:
+        message = "the leader is new, and has not judged the services' requests yet"
+        yield _CLUSTER.report_unknown(Level.WARNING, "incomplete", message, "skep top traffic")
 
 
 def _check_scopes(view: View) -> Iterator[Finding]:

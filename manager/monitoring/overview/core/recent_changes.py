@@ -75,6 +75,14 @@ class _Change(Struct, frozen=True):
     service: Service
     deploy: StackRevision | None = None
     is_ongoing: bool = False
+    node_id: str = ""
+
+
+class Explanation(Struct, frozen=True):
+    """A change in words, and its node if an event of a node came before the problem."""
+
+    text: str = ""
+    node_id: str = ""
 
 
 class RecentChanges:
@@ -86,15 +94,15 @@ class RecentChanges:
         self._list_in_stack = cache(self._read_stack)
         self._list_deploys = cache(lambda stack: list_revisions(view, stack) if stack else [])
 
-    def describe(
+    def explain(
         self,
         service: Service,
         started_ns: int,
         window_ns: int = WINDOW_NS,
         *,
         is_local: bool = False,
-    ) -> str:
-        """Describe the last change before a problem that began at `started_ns`; "" if none fits.
+    ) -> Explanation:
+        """Return the last change before a problem that began at `started_ns`; empty if none fits.
 
         is_local:  the problem lies within a task, such as its memory, so no node explains it.
         """
@@ -113,9 +121,10 @@ class RecentChanges:
             return change.time_ns - change.kind.handicap_s * SECOND_NS - handicap_ns
 
         if (best := max(changes, key=rank, default=None)) is None:
-            return ""
+            return Explanation()
         when = _describe_age(best, started_ns)
-        return sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
+        text = sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
+        return Explanation(text, best.node_id if _precedes(best, started_ns) else "")
 
     def _read_stack(self, stack: str, owner: str) -> list[_Change]:
         services = [s for s in list_services(self._view, stack) if get_owner(s) == owner]
@@ -141,7 +150,9 @@ class RecentChanges:
                 for time_ns, event in _iter_node_events(node, task):
                     text = f"the {event} of node {node.display_name}, which ran {task.slot_name}"
                     is_ongoing = event == "loss" and _is_still_missing(task, node, tasks)
-                    yield _Change(_NODE, time_ns, text, service, is_ongoing=is_ongoing)
+                    yield _Change(
+                        _NODE, time_ns, text, service, is_ongoing=is_ongoing, node_id=node.id
+                    )
             if service.job is None and _is_first_exit(task):
                 event = "a crash" if task.status.State is TaskState.FAILED else "an exit"
                 yield _Change(_EXIT, task.ended_ns, f"{event} of service {name}", service)

@@ -84,7 +84,14 @@ def check_task_problems(reporter: ServiceReporter, problems: TaskProblems) -> It
                 f"{state.format('inodes' if problem.is_low_on_inodes else 'space')} "
                 f"(its size is {problem.size_bytes / 2**20:.0f} MiB), in {place}"
             )
-        yield reporter.report(level, fault, message, task_id=task.id, started_ns=problem.since_ns)
+        yield reporter.report(
+            level,
+            fault,
+            message,
+            task_id=task.id,
+            node_id=task.node_id,
+            started_ns=problem.since_ns,
+        )
 
 
 def _describe_mount(task: Task, target: str) -> str:

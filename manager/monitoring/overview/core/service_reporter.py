@@ -35,11 +35,13 @@ class ServiceReporter(Struct, frozen=True):
         command: str = "",
         *,
         task_id: str = "",
+        node_id: str = "",
         started_ns: int = 0,
         window_ns: int = WINDOW_NS,
     ) -> Finding:
         """Return a finding. By default, its command reads the log of `task_id`.
 
+        node_id:     the node at which the problem lies, if that is known.
         started_ns:  when the problem began; 0 if no earlier change is to be named.
         window_ns:   how long before that a change may lie.
         """
@@ -47,10 +49,15 @@ class ServiceReporter(Struct, frozen=True):
         # A deleted task may still have a kept log, but only newer clients find that by its id.
         ref = task_id if task_id in self.view.tasks else name
         command = command or f"skep service logs --tail 20 {ref}"
-        finding = FindingSubject("service", name).report(level, reason, message, command)
+        finding = FindingSubject("service", name, node_id).report(level, reason, message, command)
         finding = replace(finding, ServiceID=self.service.id, TaskID=task_id)
         if not started_ns:
             return finding
         is_local = reason in _LOCAL_REASONS or TaskReason.OUT_OF_MEMORY in parse_task_error(message)
-        after = self.changes.describe(self.service, started_ns, window_ns, is_local=is_local)
-        return replace(finding, Since=to_api_time(started_ns), After=after)
+        after = self.changes.explain(self.service, started_ns, window_ns, is_local=is_local)
+        return replace(
+            finding,
+            Since=to_api_time(started_ns),
+            After=after.text,
+            NodeID=node_id or after.node_id,
+        )

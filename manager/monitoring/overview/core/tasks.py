@@ -20,7 +20,6 @@ from manager.monitoring.overview.core.jobs import (
 from manager.monitoring.overview.core.recent_changes import WINDOW_NS, get_loss_ns
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.monitoring.overview.core.slot_causes import (
-    DELAYED_START_NS,
     SLOW_START_MESSAGE,
     UnfilledSlotCause,
     explain_unfilled_slot,
@@ -51,11 +50,15 @@ from manager.state.queries.node_status import is_up
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
 from skep.api.labels.table.services import MAY_EXIT, SCHEDULE
+from skep.api.types.nodes import NodeState
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
+from skep.process.times import SECOND_NS
 
 _LEVELS: Final = tuple(Level)
+_PLANNED_GAP_NS: Final = 8 * SECOND_NS
+"""An update or a move may leave a service without a task for this long, before it is an error."""
 
 
 def check_tasks(
@@ -153,11 +156,13 @@ def _check_slots(
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
     wait_reason = find_wait(view, service).reason
-    if cause.level is Level.PROGRESS:
+    is_down = service.job is None and not running and _is_outage(unfilled, now_ns)
+    if is_down and cause.level is not Level.ERROR:
+        message = f"waits for {wait_reason}" if wait_reason else cause.message
+        cause = replace(cause, reason="start-delayed", message=message, level=Level.ERROR)
+    elif cause.level is Level.PROGRESS:
         if wait_reason:
             cause = UnfilledSlotCause("dependency", f"waits for {wait_reason}", Level.PROGRESS)
-        elif service.job is None and not running and _is_long_outage(unfilled, now_ns):
-            cause = replace(cause, reason="start-delayed", level=Level.WARNING)
         elif service.job is not None or is_updating(service):
             return
     elif cause.reason == "slow-start" and wait_reason:
@@ -173,6 +178,7 @@ def _check_slots(
         counts + cause.message,
         suggest_command(service, cause),
         task_id=cause.log_task_id,
+        node_id=_find_absent_node_id(view, unfilled),
         started_ns=0 if cause.level is Level.PROGRESS else started_ns,
         window_ns=window_ns,
     )
@@ -182,7 +188,7 @@ def _estimate_start_ns(view: View, tasks: list[Task]) -> int:
     """Return when an unfilled slot began to fail, given its tasks, oldest first."""
     newest = tasks[-1]
     # A task on a lost node does not end. Failures before its start belong to an earlier problem.
-    last_run = next((task for task in reversed(tasks) if task.running_ns), None)
+    last_run = _find_last_run(tasks)
     if last_run is not None and not last_run.ended_ns:
         if loss_ns := get_loss_ns(view.nodes.get(last_run.node_id)):
             return loss_ns
@@ -197,13 +203,25 @@ def _estimate_start_ns(view: View, tasks: list[Task]) -> int:
     return estimate_onset_ns(crashes) if crashes and is_crash else last.ended_ns
 
 
-def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
-    """Return whether any slot that once ran a task now has a replacement that is slow to start."""
-    return any(
-        any(task.running_ns for task in tasks)
-        and now_ns - max(task.meta.created_ns for task in tasks) >= DELAYED_START_NS
-        for tasks in slots
-    )
+def _is_outage(slots: list[list[Task]], now_ns: int) -> bool:
+    """Return whether an unfilled slot has run a task, other than one just stopped on purpose."""
+    for tasks in slots:
+        if (last_run := _find_last_run(tasks)) is not None:
+            is_planned = last_run.status.State is TaskState.SHUTDOWN
+            if not is_planned or now_ns - tasks[-1].meta.created_ns >= _PLANNED_GAP_NS:
+                return True
+    return False
+
+
+def _find_last_run(tasks: list[Task]) -> Task | None:
+    return next((task for task in reversed(tasks) if task.running_ns), None)
+
+
+def _find_absent_node_id(view: View, slots: list[list[Task]]) -> str:
+    """Return a node that is not ready, and has the last task of an unfilled slot; "" if none."""
+    tasks = (task for tasks in slots for task in (tasks[-1], _find_last_run(tasks)))
+    nodes = (view.nodes.get(task.node_id) for task in tasks if task and not task.ended_ns)
+    return next((node.id for node in nodes if node and node.status.State != NodeState.READY), "")
 
 
 def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> list[Task]:

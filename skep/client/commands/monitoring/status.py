@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import time
+from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextvars import copy_context
 from functools import partial
@@ -17,7 +18,13 @@ from msgspec.structs import replace
 from skep.api.behavior_changes import FINDING_DETAILS
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.overview import MANAGER_SILENT, MAX_NAMED_FINDINGS, Finding, Overview
+from skep.api.types.overview import (
+    MANAGER_SILENT,
+    MAX_NAMED_FINDINGS,
+    Finding,
+    Overview,
+    StatusCheckState,
+)
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
@@ -26,19 +33,14 @@ from skep.client.core.diagnosis import add_node_problems
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import print_hazards
-from skep.client.output.terminal import Color, colored, print_error
-from skep.process.printable import escape_control_characters
+from skep.client.output.overview import format_object, format_overview
+from skep.client.output.terminal import print_error
 
 T = TypeVar("T")
 
-_COLORS: Mapping[Level, Color] = {
-    Level.ERROR: "red",
-    Level.WARNING: "yellow",
-    Level.WAITING: "yellow",
-    Level.PROGRESS: "green",
-}
 _MAX_HAZARDS = 5
-_LEVEL_WIDTH = max(map(len, Level))
+_EVIDENCE_WAIT_S = 5.0
+_EVIDENCE_POLL_S = 0.5
 _SLOW_RESPONSE_S = 1.0
 _MANAGER_GRACE_PERIOD_S = 3.0  # extra wait once the daemon reports its manager unresponsive
 _EMPTY_OVERVIEW = Overview(
@@ -53,23 +55,43 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _show_status(args: argparse.Namespace) -> int:
     api = connect(args)
-    overview = _fetch_overview(api)
+    overview = _wait_for_evidence(api)
     has_details = not args.quiet and _shows_details(api, overview)
     if has_details and not overview.IsStale and any(f.TaskID for f in overview.Problems):
         overview = _add_output(api, overview)
     failing_levels = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
-    names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing_levels)
+    names = dict.fromkeys(
+        format_object(f) for f in overview.Problems if f.Level in failing_levels or f.IsUnknown
+    )
     if not args.quiet and not args.format:
         print_hazards(overview.Hazards[:_MAX_HAZARDS])
         if len(overview.Hazards) > _MAX_HAZARDS:
             print_error("There are more hazards: see `skep status --format json`.")
-    print_object(args, overview, names if args.quiet else _format_overview(overview, has_details))
+    lines = names if args.quiet else format_overview(overview, has_details=has_details)
+    print_object(args, overview, lines)
     for advice in () if args.quiet or args.format else overview.Advice:
         sys.stdout.flush()
         print_error(f"\nAdvice: {advice.Message}.\n  $ {advice.Command}")
-    if names:
+    if names or _has_unknown_check(overview):
         return ExitCode.FAILED
     return ExitCode.HALTED if overview.Counts[Level.WAITING] else ExitCode.OK
+
+
+def _wait_for_evidence(api: ApiClient) -> Overview:
+    """Return the overview. If only evidence is missing, as after an election, wait for a moment."""
+    deadline_s = time.monotonic() + _EVIDENCE_WAIT_S
+    while True:
+        overview = _fetch_overview(api)
+        has_error = any(f.Level is Level.ERROR and not f.IsUnknown for f in overview.Problems)
+        is_unknown = any(finding.IsUnknown for finding in overview.Problems)
+        if has_error or not is_unknown or time.monotonic() >= deadline_s:
+            return overview
+        time.sleep(_EVIDENCE_POLL_S)
+
+
+def _has_unknown_check(overview: Overview) -> bool:
+    """Return whether a check is unknown. Its finding may be past the end of the list."""
+    return any(check.State is StatusCheckState.UNKNOWN for check in overview.Checks)
 
 
 def _fetch_overview(api: ApiClient) -> Overview:
@@ -156,57 +178,13 @@ def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:
     return future
 
 
-def _format_overview(overview: Overview, has_details: bool) -> Iterator[str]:
-    if overview.IsStale and not overview.Nodes:
-        yield colored("No manager answers here, so this is only the node's own view.", "red")
-        yield from _format_section("wrong", overview.Problems, len(overview.Problems))
-        return
-    yield f"Nodes: {overview.Nodes}. Services: {overview.Services}."
-    if any(problem.Reason == "leader-unreachable" for problem in overview.Problems):
-        yield colored("This manager does not reach the leader, so the rest may be stale.", "red")
-    elif overview.IsStale:
-        yield colored("There is no leader, so the rest may be stale.", "red")
-    counts = overview.Counts
-    yield from _format_section(
-        "wrong", overview.Problems, counts[Level.ERROR] + counts[Level.WARNING], has_details
-    )
-    yield from _format_section(
-        "changing", overview.Changes, counts[Level.WAITING] + counts[Level.PROGRESS]
-    )
-
-
-def _format_section(
-    title: str, findings: Sequence[Finding], total: int, has_details: bool = False
-) -> Iterator[str]:
-    yield ""
-    yield colored(f"{title.capitalize()}:", "bold") if findings else f"Nothing is {title}."
-    for finding in findings:
-        level = colored(f"{finding.Level:{_LEVEL_WIDTH}}", _COLORS[finding.Level])
-        yield f"  {level}  {_format_object(finding)}: {finding.Message}"
-        for line in _format_details(finding) if has_details else ():
-            yield f"  {'':{_LEVEL_WIDTH}}  {escape_control_characters(line)}"
-        yield f"  {'':{_LEVEL_WIDTH}}  {colored(f'$ {finding.Command}', 'dim')}"
-    if total > len(findings):
-        yield f"  and {total - len(findings)} more"
-
-
-def _format_details(finding: Finding) -> Iterator[str]:
-    if finding.After:
-        yield f"after {finding.After}"
-    for line in finding.Output:
-        yield f"| {line}"
-
-
-def _format_object(finding: Finding) -> str:
-    return f"{finding.Kind}/{finding.Name}" if finding.Name else finding.Kind
-
-
 STATUS = Command(
     description="Show the cluster's problems and the changes in progress, each with the command to "
     "run next. A service's problem also has the change that came just before it, and its task's "
     "last lines. Without a leader, and on a worker, it shows the problems that the node "
     "sees.\n\n"
-    "Exit with 1 if there is an error; otherwise with 3 if a change waits for your decision.",
+    "Exit with 1 if there is an error, or if a check is still unknown after five seconds; "
+    "otherwise with 3 if a change waits for your decision.",
     examples=("skep status", "skep status -q --strict", "skep status --format json"),
     add_arguments=_add_arguments,
     run=_show_status,

@@ -38,7 +38,7 @@ async def list_problems(health, *managers, session_error="", is_refused=False):
 
 
 async def test_each_manager_whose_port_is_closed_is_named():
-    health = HealthMonitor(FakeClock(), lambda: 0.0)
+    health = HealthMonitor(FakeClock())
 
     refusing, silent = await list_problems(health, "open:2377", "refusing:2377", "silent:4000")
 
@@ -48,7 +48,7 @@ async def test_each_manager_whose_port_is_closed_is_named():
 
 
 async def test_tunnels_are_probed_before_they_are_reported():
-    health, broken = HealthMonitor(FakeClock(), lambda: 0.0), []
+    health, broken = HealthMonitor(FakeClock()), []
 
     async def probe():
         broken.append(CLOSED)
@@ -63,7 +63,7 @@ async def test_tunnels_are_probed_before_they_are_reported():
 
 
 async def test_removed_node_is_not_told_to_open_ports():
-    health = HealthMonitor(FakeClock(), lambda: 0.0)
+    health = HealthMonitor(FakeClock())
     health.set_path_source(lambda: [CLOSED], lambda: asyncio.sleep(0))
 
     problems = await list_problems(health, session_error="removed", is_refused=True)
@@ -74,7 +74,7 @@ async def test_removed_node_is_not_told_to_open_ports():
 
 
 async def test_failed_probe_hides_no_other_problem():
-    health = HealthMonitor(FakeClock(), lambda: 0.0)
+    health = HealthMonitor(FakeClock())
 
     async def probe():
         raise OSError("no socket")

@@ -1,10 +1,12 @@
 """The health monitor: what it collects, and when it reports."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from agent.health.monitor import HealthMonitor
+from agent.health.reporter import HealthReporter
 from skep.api.errors import Forbidden
 from skep.api.types.node_health import HealthReport, NodeProblem
 from tests.fakes.clock import FakeClock
@@ -18,7 +20,7 @@ class Node:
 
     def __init__(self):
         self.clock, self.manager, self.problems = FakeClock(), FakeManager(), []
-        self.monitor = HealthMonitor(self.clock, lambda: 0.5)
+        self.monitor = HealthMonitor(self.clock)
         self.monitor.add_problem_source("the disk", lambda: self.problems)
 
     async def pass_seconds(self, seconds):
@@ -31,13 +33,17 @@ class Node:
 @pytest.fixture
 async def node():
     node = Node()
-    task = asyncio.create_task(node.monitor.run(node.manager.link(node.clock)))
+    link = replace(node.manager.link(node.clock), random=lambda: 0.5)
+    task = asyncio.create_task(HealthReporter(node.monitor, link).run())
+    await node.pass_seconds(1)
+    assert node.manager.health_reports == [HealthReport()]
+    node.manager.health_reports.clear()
     yield node
     assert not task.done()
     task.cancel()
 
 
-async def test_healthy_node_sends_nothing(node):
+async def test_report_is_not_repeated_for_an_older_leader(node):
     await node.pass_seconds(10)
     assert node.manager.health_reports == []
 
@@ -84,8 +90,18 @@ async def test_check_is_repeated_and_its_failure_is_a_problem(node):
 
     node.monitor.add_check("the firewall", check)
     checks = asyncio.create_task(node.monitor.repeat_checks())
-    await node.pass_seconds(15)
+    await node.pass_seconds(8)
     checks.cancel()
 
     reasons = [[p.reason for p in report.problems] for report in node.manager.health_reports]
     assert reasons == [["disk-full"], ["check-failed"], []]
+
+
+async def test_report_is_complete_only_once_every_check_has_run(node):
+    node.monitor.add_check("the firewall", lambda: asyncio.sleep(0, []))
+    assert not node.monitor.is_complete()
+
+    await node.monitor.probe()
+    await node.pass_seconds(3)
+
+    assert (node.monitor.is_complete(), node.monitor.get_age_s()) == (True, 3)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import build_overview
 from manager.orchestrator.claims.adopt import adopt
 from manager.services.volumes import describe_volumes
 from manager.stacks.deploy import deploy_stack, plan_stack
@@ -20,6 +20,7 @@ from skep.api.types.stacks import (
     StackRollbackRequest,
     StackSpec,
 )
+from tests.fakes.observations import observe
 from tests.stateful.specs import with_container
 from tests.unit.manager.inventory.world import (
     change_node,
@@ -56,7 +57,7 @@ def deploy(cluster, *services):
 
 
 def get_overview(cluster):
-    observed = Observations(has_leader=True, voters=[], gateway_reports={})
+    observed = observe(cluster.view)
     return build_overview(cluster.view, observed, cluster.leader.store.now_ns())
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import build_overview
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.stacks.core.history import get_settings
 from manager.stacks.rollback import plan_rollback
@@ -23,6 +23,7 @@ from skep.api.types.stacks import (
     StackSpec,
 )
 from skep.api.types.tasks import RestartPolicy, TaskState
+from tests.fakes.observations import observe
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import replicas
@@ -111,7 +112,7 @@ def _end_database(shop: Shop, after_s: int) -> None:
 
 
 def _list_problems(shop: Shop) -> list[tuple[str, str]]:
-    observed = Observations(has_leader=True, voters=[], gateway_reports={})
+    observed = observe(shop.view)
     problems = build_overview(shop.view, observed, shop.clock.now_ns()).Problems
     return [
         (finding.Reason, finding.Command) for finding in problems if "shop_db" in finding.Command
@@ -153,7 +154,7 @@ def test_worker_that_ends_after_a_long_run_is_a_warning(shop, after_s, reasons):
 
     _end_database(shop, after_s)
 
-    observed = Observations(has_leader=True, voters=[], gateway_reports={})
+    observed = observe(shop.view)
     problems = build_overview(shop.view, observed, shop.clock.now_ns()).Problems
     own = [(f.Level, f.Reason) for f in problems if f.Name == "shop_db"]
     assert own == [("warning", reason) for reason in reasons]

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.cluster import Voter
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import build_overview
 from manager.orchestrator.core.crash_loops import count_crashes
 from manager.state.core.tables import TABLES
 from manager.state.objects.service import Service
@@ -15,6 +15,7 @@ from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
 from skep.process.times import SECOND_NS
+from tests.fakes.observations import observe
 from tests.fakes.small_cluster import small_cluster, worker_node
 
 
@@ -85,9 +86,7 @@ class Shop:
         view, index = view or self.view, TaskIndex()
         index.switch_view(view)
         index.refresh_stale(1000)
-        plain = Observations(
-            has_leader=True, voters=[Voter("m1", is_reachable=True)], gateway_reports={}, **observed
-        )
+        plain = observe(view, voters=[Voter("m1", is_reachable=True)], **observed)
         indexed = replace(plain, slot_counts=index.count_slots(view.services.scan()))
         overview = build_overview(view, plain, self.cluster.now_ns)
         assert build_overview(view, indexed, self.cluster.now_ns) == overview

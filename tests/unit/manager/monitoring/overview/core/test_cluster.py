@@ -6,10 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.cluster import ManagerLink, Voter, check_manager_links
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import build_overview
 from manager.state.core.transaction import Transaction
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.swarm import RaftConfig
+from tests.fakes.observations import observe
 from tests.fakes.small_cluster import small_cluster
 
 RAISE = "skep cluster update --election-tick 50"
@@ -55,9 +56,7 @@ async def test_two_managers_get_advice_but_no_warning(shop, count, level, advice
     (cluster,) = shop.view.clusters
     await shop.put(replace(cluster, compatibility_level=CompatibilityLevel(level)))
     voters = [Voter(f"m{number}", is_reachable=True) for number in range(count)]
-    observed = Observations(
-        has_leader=True, voters=voters, gateway_reports={}, has_cluster_wide_access=True
-    )
+    observed = observe(shop.view, voters=voters, has_cluster_wide_access=True)
 
     overview = build_overview(shop.view, observed, shop.cluster.now_ns)
 

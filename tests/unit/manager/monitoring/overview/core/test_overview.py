@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.cluster import Voter, check_learners, check_quorum
-from manager.monitoring.overview.core.overview import MAX_FINDINGS, Observations, build_overview
+from manager.monitoring.overview.core.overview import MAX_FINDINGS, build_overview
 from manager.state.core.tables import TABLES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import StoredObject
@@ -40,6 +40,7 @@ from skep.api.types.tasks import (
     TaskStatus,
 )
 from skep.process.times import to_api_time
+from tests.fakes.observations import observe
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
 
 HOUR_NS = 3600 * 10**9
@@ -67,7 +68,7 @@ async def inspect(objects: Sequence[StoredObject], later_ns: int = 0) -> Overvie
     async with small_cluster() as cluster:
         await cluster.store.update(create)
         voters = [Voter("m1", is_reachable=True)]
-        observed = Observations(has_leader=True, voters=voters, gateway_reports={})
+        observed = observe(cluster.store.view(), voters=voters)
         return build_overview(cluster.store.view(), observed, NOW_NS + later_ns)
 
 

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from manager.autoscale.status import list_autoscalers
 from manager.ca.core.rotation import request_renewal
 from manager.monitoring.overview.core.cluster import Voter
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import build_overview
 from manager.routing.env import ClusterEnv
 from manager.services.create import create_service
 from manager.state.core.transaction import Transaction
@@ -19,6 +19,7 @@ from manager.state.objects.certificate import Certificate, OrderFailure, certifi
 from manager.state.objects.cluster import RootRotation
 from skep.api.types.overview import Finding
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
+from tests.fakes.observations import observe
 from tests.fakes.small_cluster import NOW_NS, small_cluster
 from tests.fakes.web_certificates import make_certificate
 from tests.rpc.test_own_roots import new_short_rsa_root
@@ -34,11 +35,10 @@ def sim() -> Iterator[Simulation]:
 
 
 def list_findings(env: ClusterEnv, kind: str, later_days: int = 0) -> list[Finding]:
-    observed = Observations(
-        has_leader=True,
+    observed = observe(
+        env.store.view(),
         voters=[Voter("m1", is_reachable=True)],
         autoscalers=list_autoscalers(env),
-        gateway_reports={},
     )
     now_ns = env.store.now_ns() + later_days * DAY_S * 10**9
     overview = build_overview(env.store.view(), observed, now_ns)

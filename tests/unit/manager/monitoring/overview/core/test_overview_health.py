@@ -5,13 +5,14 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core import overview
 from manager.monitoring.overview.core.cluster import Voter
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import build_overview
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from skep.api.types.cluster_networks import Endpoint, PortConfig
 from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
 from skep.api.types.nodes import NodeState, NodeStatus
 from skep.api.types.tasks import TaskState, TaskStatus
+from tests.fakes.observations import observe
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
 
 HANGING = NodeProblem(reason="pull-hangs", message="the pull of other-team/app hangs")
@@ -43,10 +44,9 @@ async def list_problems(
 
     async with small_cluster() as cluster:
         await cluster.store.update(create)
-        observed = Observations(
-            has_leader=True,
+        observed = observe(
+            cluster.store.view(),
             voters=[Voter("m1", is_reachable=True)],
-            gateway_reports={},
             health_reports=reports,
             has_cluster_wide_access=has_cluster_wide_access,
             **facts,

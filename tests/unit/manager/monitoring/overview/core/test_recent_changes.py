@@ -34,7 +34,8 @@ async def _deploy(shop):
 
 def describe(shop, after_s=12, view=None):
     started_ns = shop.cluster.now_ns + after_s * SECOND_NS
-    return RecentChanges(view or shop.view).describe(shop.view.services.require("web"), started_ns)
+    web = shop.view.services.require("web")
+    return RecentChanges(view or shop.view).explain(web, started_ns).text
 
 
 async def update(shop, name):

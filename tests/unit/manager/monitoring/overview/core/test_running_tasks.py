@@ -83,11 +83,11 @@ async def test_suggested_command_shows_every_kind_of_failed_request(shop, has_gr
     assert [code for code in (0, 200, 502) if is_match(LogRecord(1, status=code), wanted)] == shown
 
 
-@pytest.mark.parametrize(("level", "is_reported"), [("0.3.0", False), ("0.4.0", True)])
-async def test_warning_of_a_new_leader_needs_the_level(shop, level, is_reported):
+@pytest.mark.parametrize("level", ["0.3.0", "0.4.0"])
+async def test_requests_that_a_new_leader_has_not_judged_are_unknown(shop, level):
     (cluster,) = shop.view.clusters
     await shop.put(replace(cluster, compatibility_level=CompatibilityLevel(level)))
 
     problems = shop.inspect(is_traffic_unjudged=True).Problems
 
-    assert ("incomplete" in [finding.Reason for finding in problems]) is is_reported
+    assert [finding.Reason for finding in problems if finding.IsUnknown] == ["incomplete"]

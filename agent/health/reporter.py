@@ -1,0 +1,65 @@
+"""Send the node's health report to the leader."""
+
+from __future__ import annotations
+
+import math
+from typing import Final, Never
+
+import msgspec
+
+from agent.health.monitor import HealthMonitor
+from agent.link.link import Link
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import ReportHealthRequest, ReportHealthResponse
+
+_POLL_INTERVAL_S: Final = 1.0
+_INCOMPLETE_POLL_INTERVAL_S: Final = 0.1  # `skep status` waits for the complete report
+
+
+class HealthReporter:
+    """Sends a session's report after each change, and repeats it, since silence proves nothing."""
+
+    def __init__(self, monitor: HealthMonitor, link: Link) -> None:
+        self._monitor = monitor
+        self._link = link
+        self._count = 0
+        self._repeat_at_s = math.inf
+
+    async def run(self) -> Never:
+        """Report until cancelled."""
+        await self._spread()
+        await self._link.report(
+            calls.REPORT_HEALTH, self._build, self._wait_until_due, on_response=self._on_response
+        )
+
+    async def _build(self) -> ReportHealthRequest:
+        self._count += 1
+        return ReportHealthRequest(
+            session_id=self._link.session_id,
+            report=self._encode_report(),
+            is_complete=self._monitor.is_complete(),
+            age_ms=round(self._monitor.get_age_s() * 1000),
+            number=self._count,
+        )
+
+    def _encode_report(self) -> bytes:
+        return msgspec.msgpack.encode(self._monitor.build_report())
+
+    def _on_response(self, response: ReportHealthResponse) -> None:
+        self._monitor.hostnames = dict(response.hostnames)
+        self._repeat_at_s = self._link.clock.now_s() + (response.period_ms / 1000 or math.inf)
+
+    async def _wait_until_due(self, sent: ReportHealthRequest) -> None:
+        clock = self._link.clock
+        interval_s = _POLL_INTERVAL_S if sent.is_complete else _INCOMPLETE_POLL_INTERVAL_S
+        while clock.now_s() < self._repeat_at_s:
+            await clock.sleep(interval_s)
+            interval_s = min(1.5 * interval_s, _POLL_INTERVAL_S)
+            current = self._encode_report(), self._monitor.is_complete()
+            if current != (sent.report, sent.is_complete):
+                await self._spread()
+                return
+
+    async def _spread(self) -> None:
+        if jitter_s := self._monitor.jitter_s:
+            await self._link.clock.sleep(jitter_s * self._link.random())
