@@ -16,6 +16,7 @@ from tests.fakes.raft_log import FakeLog
 from tests.fakes.task_records import FakeTaskRecords
 
 _MAX_WRITE_S = 0.004
+_MAX_SLOW_WRITE_S = 4.0
 # The kernel writes dirty pages back within this time.
 _WRITEBACK_S = 30.0
 
@@ -24,6 +25,7 @@ class DiskState(StrEnum):
     """A full disk fails writes, a dead one also reads, and a hung one blocks both."""
 
     FINE = auto()
+    SLOW = auto()
     FULL = auto()
     DEAD = auto()
     HUNG = auto()
@@ -48,11 +50,12 @@ class Disk:
         if self.state is DiskState.DEAD:
             self._fail(Internal("Input/output error"))
 
-    async def write(self) -> None:
+    async def write(self, *, needs_space: bool = True) -> None:
         """Wait for a write. Errors: Internal, NoSpaceLeft."""
-        await asyncio.sleep(_MAX_WRITE_S * self.random.random())
+        max_s = _MAX_SLOW_WRITE_S if self.state is DiskState.SLOW else _MAX_WRITE_S
+        await asyncio.sleep(max_s * self.random.random())
         await self.read()
-        if self.state is DiskState.FULL:
+        if self.state is DiskState.FULL and needs_space:
             self._fail(NoSpaceLeft("the data root"))
 
     def _fail(self, error: SkepError) -> None:
@@ -91,9 +94,12 @@ class SimulatedLog(FakeLog):
         # A manager may also die after a write, before it learns that the write has succeeded.
         await asyncio.sleep(_MAX_WRITE_S * self._disk.random.random())
 
-    async def wait_for_disk(self) -> None:
+    async def probe_disk(self) -> None:
+        await self.wait_for_disk(needs_space=False)
+
+    async def wait_for_disk(self, *, needs_space: bool = True) -> None:
         try:
-            await self._disk.write()
+            await self._disk.write(needs_space=needs_space)
         except SkepError:
             self.fails = True
         if self.fails:
@@ -149,8 +155,8 @@ class SimulatedTaskRecords(FakeTaskRecords):
         await self._prepare_write()
         await super().remove(task_ids, network_ids)
 
-    async def probe_disk(self) -> None:
-        await self._disk.write()
+    async def probe_disk(self, *, needs_space: bool = True) -> None:
+        await self._disk.write(needs_space=needs_space)
 
     def lose_unsynced_writes(self, now_s: float) -> None:
         """Return to the content of a moment since the last writeback."""

@@ -30,6 +30,9 @@ class Rule(StrEnum):
     NO_LOST_REQUEST = "without faults, no request is lost"
     CONTAINERS_STAY = "a short fault of the control plane stops no container"
     PROCESSES_STAY = "a daemon or a manager fails only with its disk"
+    DISK_IS_NAMED = "within 15 s, a node with a dead or hung disk is named, and gets no tasks"
+    LEADER_WRITES = "within 15 s, a leader with a dead or hung disk is replaced"
+    SLOW_DISK_WORKS = "a slow disk causes no election and no error, and its node stays ready"
     CONVERGES = "the cluster converges once the faults have ended"
     ANY_CLOCK = "it also converges after a jump of a manager's clock"
 
