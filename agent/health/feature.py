@@ -17,6 +17,7 @@ from agent.hooks import HeartbeatHooks, Hooks
 from agent.host.firewall import check_host_firewall
 from agent.link.messages import SessionMessage
 from agent.swarm.env import SwarmMembership
+from engine.containers.health import list_probe_problems
 from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
 from skep.process.clock import Clock
 
@@ -66,6 +67,7 @@ def _create(context: NodeContext) -> Hooks:
     health.add_problem_source("the addresses", lambda: membership.address_problems)
     health.add_problem_source("the host's network", engine.keeper.list_problems)
     health.add_problem_source("the disks", disks.list_problems)
+    health.add_problem_source("the health checks", partial(list_probe_problems, containers))
     health.add_check("paused tasks", partial(check_paused_tasks, containers))
     health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
     health.add_check("the published ports", partial(check_port_conflicts, engine.overlay))

@@ -15,6 +15,8 @@ IDLE = WorkerSample(pid=1, cpu_ticks=100, is_busy=False)
 
 
 class InstantClock(FakeClock):
+    """A clock whose sleeps end at once."""
+
     async def sleep(self, seconds):
         self.advance(seconds)
 
