@@ -11,6 +11,7 @@ from manager.monitoring.anomalies.core.attribution import (
     Attribution,
     TaskHits,
     attribute_hits,
+    is_planned_stop,
     is_replaced,
     is_restart,
 )
@@ -188,6 +189,9 @@ class AnomalyLoop:
         interval_s = _ATTRIBUTION_INTERVAL_S
         if burst.reported_s is None:
             burst.is_restart = is_restart(rows, burst.hits, suspicion.started_ns)
+            burst.is_restart |= is_planned_stop(
+                self._store.view(), service_id, suspicion.started_ns
+            )
             interval_s = _INTERVAL_S if now_s - burst.last_s < interval_s else interval_s
         else:
             task_id = suspicion.attribution.task_id

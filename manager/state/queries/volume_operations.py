@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.errors import Conflict
 
@@ -30,6 +32,18 @@ def find_hold(state: View | Transaction, claims: Iterable[Claim]) -> VolumeOpera
     """Return the operation that keeps the tasks of one of these claims from running, if any."""
     operations = (o for claim in claims for o in list_claim_operations(state, claim))
     return next((operation for operation in operations if operation.holds_claims), None)
+
+
+def list_stops(view: View, service: Service) -> list[VolumeOperation]:
+    """Return the operations, ended ones too, that have stopped a service or part of its stack."""
+    if owner := get_owner(service):
+        return [o for o in view.volume_operations.by(owner=owner) if o.stopped_ns]
+    return [
+        operation
+        for operation in view.volume_operations
+        if operation.stopped_ns and not operation.owner
+        if any(service.id in view.services.list_ids(mount=name) for name in operation.volumes)
+    ]
 
 
 def are_backups_paused(state: View | Transaction) -> bool:

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.volume_operations import list_stops
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 
@@ -74,6 +75,16 @@ def is_restart(rows: Sequence[TaskHits], hits: int, started_ns: int) -> bool:
     )
     running_hits = sum(row.hits for row in rows if row.task.status.State is TaskState.RUNNING)
     return has_stopped_task and 2 * running_hits < hits
+
+
+def is_planned_stop(view: View, service_id: str, started_ns: int) -> bool:
+    """Return whether a burst began as a move, backup or restore stopped part of the stack."""
+    service = view.services.get(service_id)
+    return service is not None and any(
+        operation.stopped_ns - _STOP_MARGIN_NS <= started_ns
+        and (operation.is_active or started_ns <= operation.meta.updated_ns)
+        for operation in list_stops(view, service)
+    )
 
 
 def is_replaced(view: View, service_id: str, task_id: str) -> bool:

@@ -26,6 +26,7 @@ from manager.state.queries.node_status import is_unreachable, is_up, may_get_tra
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.secret_versions import T, get_kind_name, get_original_name, list_versions
 from manager.state.queries.stacks import list_revisions, list_services
+from manager.state.queries.volume_operations import list_stops
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.contents import Cause
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
@@ -58,6 +59,7 @@ _ROTATION: Final = _Kind(handicap_s=0)
 _UPDATE: Final = _Kind(handicap_s=2)
 _CREATION: Final = _Kind(handicap_s=10, max_age_s=30)
 _NODE: Final = _Kind(handicap_s=0, delay_s=30, max_age_s=300)
+_STOP: Final = _Kind(handicap_s=0, delay_s=5, max_age_s=120)
 _EXIT: Final = _Kind(handicap_s=20, max_age_s=120)
 _OTHER_SERVICE_HANDICAP_NS: Final = 3 * SECOND_NS
 
@@ -114,6 +116,10 @@ class RecentChanges:
             if change.service.id != service.id and change.kind is not _CREATION
         ]
         changes = [change for change in (*own, *others) if not (is_local and change.kind is _NODE)]
+        changes += [
+            _Change(_STOP, operation.stopped_ns, f"the stop for the {operation.title}", service)
+            for operation in (() if is_local else list_stops(self._view, service))
+        ]
         changes = _select_candidates(changes, started_ns, window_ns)
 
         def rank(change: _Change) -> int:

@@ -11,6 +11,7 @@ from manager.reporting.traffic_store import TrafficStore
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficVerdicts
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.types.gateway import RequestCount
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.api.types.traffic import TaskTraffic, TrafficReport
@@ -60,7 +61,7 @@ class Leader:
 @pytest.fixture
 async def leader():
     def create(tx):
-        tx.services.create(Service(id="web"))
+        tx.services.create(Service(id="web", owner="shop"))
         return [*map(tx.nodes.create, map(worker_node, (0, 1))), *map(tx.tasks.create, TASKS)]
 
     async with small_cluster() as cluster:
@@ -145,6 +146,18 @@ async def test_errors_of_a_task_that_has_crashed_are_no_problem_at_first(leader)
     )
 
     assert await leader.serve(15, t1=count(25, 25)) == ()
+
+
+@pytest.mark.parametrize(("stack", "early_problems"), [("shop", 0), ("blog", 1)])
+async def test_errors_during_a_move_in_the_stack_count_only_if_they_last(
+    leader, stack, early_problems
+):
+    await leader.serve(60)
+    move = VolumeOperation(id="m", owner=stack, stopped_ns=leader.clock.now_ns())
+    await leader.cluster.store.update(lambda tx: tx.volume_operations.create(move))
+
+    assert len(await leader.serve(20, t1=count(25, 25))) == early_problems
+    assert len(await leader.serve(20, t1=count(25, 25))) == 1
 
 
 async def test_late_reports_are_not_judged(leader):

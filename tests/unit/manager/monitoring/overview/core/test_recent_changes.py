@@ -10,6 +10,7 @@ from manager.state.objects.node import NodeDrain
 from manager.state.objects.secret import Secret, VersionRecord
 from manager.state.objects.service import Revision
 from manager.state.objects.stack import StackRevision
+from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import mark_down, mark_unreachable
 from skep.api.types.container_spec import ContainerSpec, SecretReference
 from skep.api.types.overview import FindingLevel
@@ -65,6 +66,15 @@ async def test_deploy_names_the_services_that_it_updated(shop):
     await update(shop, "web")
 
     assert describe(shop) == "the update of service web (revision 2), 12 s earlier"
+
+
+async def test_stop_for_a_move_is_named_rather_than_the_last_update(shop):
+    await update(shop, "web")
+    shop.wait(60)
+    now_ns = shop.cluster.now_ns
+    await shop.put(VolumeOperation(id="m", owner="shop", volumes=["rows"], stopped_ns=now_ns))
+
+    assert describe(shop) == "the stop for the move of rows, 12 s earlier"
 
 
 async def test_rotation_is_named_rather_than_the_update_that_it_causes(shop):
