@@ -1,4 +1,4 @@
-"""Findings about an unfinished `skep cluster upgrade` or `skep node add`.
+"""Findings about an unfinished `skep cluster upgrade`, `skep node add` or `skep node rm`.
 
 The managers see only the labels of these commands, and not whether a command still runs. So recent
 work counts as a change in progress, and older work as a warning.
@@ -13,7 +13,13 @@ from manager.reporting.finding import FindingSubject, format_span
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from skep.api.labels.table.cluster import SSH_DESTINATION
-from skep.api.types.machines import CLAIM_LABEL, CLAIM_VALUE, JOINING_LABEL, LONG_HEARTBEAT_NS
+from skep.api.types.machines import (
+    CLAIM_LABEL,
+    CLAIM_VALUE,
+    JOINING_LABEL,
+    LONG_HEARTBEAT_NS,
+    REMOVING_LABEL,
+)
 from skep.api.types.nodes import NodeAvailability, NodeRole
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -58,6 +64,28 @@ def check_joins(view: View, now_ns: int) -> Iterator[Finding]:
         # Only administrators may read the node's destination.
         command = "skep node add USER@HOST"
         yield FindingSubject("node", node.display_name).report(level, reason, message, command)
+
+
+def check_removals(view: View, now_ns: int) -> Iterator[Finding]:
+    """Report the nodes that `skep node rm` has begun to remove. Its last steps need the client."""
+    for node in view.nodes.scan():
+        if REMOVING_LABEL not in node.spec.Labels:
+            continue
+        name = node.display_name
+        if now_ns - node.meta.updated_ns < _STALLED_AFTER_NS or _is_being_emptied(view, node):
+            level, reason = Level.PROGRESS, "removing"
+            message = "it is being removed; if that command has ended, repeat it"
+        else:
+            level, reason = Level.WARNING, "removal-unfinished"
+            message = "its removal is unfinished: repeat it, or keep it with `skep node activate`"
+        yield FindingSubject("node", name).report(level, reason, message, f"skep node rm {node.id}")
+
+
+def _is_being_emptied(view: View, node: Node) -> bool:
+    return (node.drain is not None and node.drain.state.is_active) or any(
+        move.is_active and (node.id in move.drains or node.id == move.source_node_id)
+        for move in view.unfiltered.volume_operations
+    )
 
 
 def _is_joining(view: View, node: Node) -> bool:

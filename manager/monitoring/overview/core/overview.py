@@ -38,7 +38,7 @@ from manager.monitoring.overview.core.cluster import (
 )
 from manager.monitoring.overview.core.credentials import check_credentials
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
-from manager.monitoring.overview.core.machines import check_joins, check_upgrade
+from manager.monitoring.overview.core.machines import check_joins, check_removals, check_upgrade
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.recent_changes import RecentChanges
 from manager.monitoring.overview.core.running_tasks import (
@@ -193,6 +193,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "versions", partial(check_versions, view)
     yield "the upgrade", partial(check_upgrade, view, now_ns)
     yield "new nodes", partial(check_joins, view, now_ns)
+    yield "leaving nodes", partial(check_removals, view, now_ns)
     yield "the root CA", partial(check_root_key, view)
     yield "the root CA", partial(check_root_rotation, view)
     yield "signing keys", partial(check_signing_keys, view)

@@ -1,10 +1,11 @@
-"""The findings about an unfinished upgrade, and about a node whose addition was interrupted."""
+"""Findings about an unfinished upgrade, and a node whose addition or removal was interrupted."""
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.overview import Observations, list_findings
+from skep.api.types.machines import REMOVING_LABEL
 from skep.api.types.swarm import SwarmSpec
 from skep.client.machines.upgrade.core.claim import add_claim, remove_claim, restore_heartbeat
 from skep.process.times import SECOND_NS
@@ -16,7 +17,11 @@ def list_reports(cluster, age_s):
     (stored,) = view.clusters
     observed = Observations(has_leader=True, voters=(), gateway_reports={})
     findings = list_findings(view, observed, stored.meta.updated_ns + age_s * SECOND_NS)
-    return [f for f in findings if f.Command.startswith(("skep cluster upgrade", "skep node add"))]
+    return [
+        f
+        for f in findings
+        if f.Command.startswith(("skep cluster upgrade", "skep node add", "skep node rm"))
+    ]
 
 
 async def change_spec(cluster, change):
@@ -74,3 +79,16 @@ async def test_node_is_reported_if_its_join_has_paused_it_but_not_if_a_user_has(
         await cluster.change_node("w1", set_fields(Labels=labels, Availability=availability))
 
         assert [finding.Reason for finding in list_reports(cluster, age_s)] == expected
+
+
+async def test_removal_is_a_change_until_it_stalls_and_then_a_warning():
+    def mark(tx):
+        node = tx.nodes.require("w1")
+        tx.nodes.update(replace(node, spec=replace(node.spec, Labels={REMOVING_LABEL: "true"})))
+
+    async with small_cluster(workers=1) as cluster:
+        await cluster.store.update(mark)
+        (running,), (stalled,) = list_reports(cluster, 60), list_reports(cluster, 200)
+
+    assert (running.Level, stalled.Level) == ("progress", "warning")
+    assert (stalled.Reason, stalled.Command) == ("removal-unfinished", "skep node rm w1")
