@@ -27,11 +27,15 @@ class ExitStatus(Struct, frozen=True):
 
 
 class RunningContainer(Struct, frozen=True):
-    """A container's pid, the ports that it publishes on the host, and its volumes."""
+    """A container's pid, the ports that it publishes on the host, and its volumes.
+
+    has_exited:  it has run, and has no process now.
+    """
 
     pid: int
     ports: tuple[PortConfig, ...] = ()
     volumes: tuple[str, ...] = ()
+    has_exited: bool = False
 
 
 class Executor(Protocol):

@@ -35,6 +35,7 @@ from skep.api.labels.table.services import MAY_EXIT, STOP_DELAY, VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.cluster_networks import PublishMode
+from skep.api.types.runs import ONE_OFF_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from skep.process.tasks import race
 from skep.process.times import parse_duration_ns
@@ -152,6 +153,9 @@ class TaskController:
         Errors:  SkepError; NonZeroExit if the container failed, or was stopped as unhealthy.
         """
         container_id = self._require_container()
+        runs_once = self._task.JobIteration is not None or ONE_OFF_LABEL in self._task.ServiceLabels
+        if runs_once and self._env.executor.inspect(container_id).has_exited:
+            return  # an earlier daemon has started it, and `wait` reports its result
         if not await self._env.files.exists(self._task.ID):  # cleared by a reboot
             await self._rewrite_files()
         await self._reopen_socket(container_id)

@@ -229,7 +229,9 @@ class EngineExecutor:
         """Return the container's pid and published ports."""
         record = self._get_record(container_id)
         volumes = tuple(mount.volume for mount in record.mounts if mount.volume)
-        return RunningContainer(record.state.pid, tuple(_list_published_ports(record)), volumes)
+        ports, state = tuple(_list_published_ports(record)), record.state
+        has_exited = bool(state.started_ns) and not state.has_process
+        return RunningContainer(state.pid, ports, volumes, has_exited)
 
     async def wait_healthy(self, container_id: str) -> bool:
         """Return True once the container is healthy or has exited, False if it is unhealthy."""

@@ -11,7 +11,8 @@ from manager.loops.controller import isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.orchestrator.core.actions import RejectTask
 from manager.orchestrator.core.apply_actions import apply_action
-from manager.orchestrator.core.enforcer import enforce_constraints
+from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET, enforce_constraints
+from manager.orchestrator.core.exclusive_jobs import is_exclusive_job, is_open_attempt
 from manager.orchestrator.loop import is_equivalent_for_tasks
 from manager.overload.core.cluster_size import get_reconnect_grace_s
 from manager.state.core.apply import StoreEvent
@@ -89,8 +90,21 @@ def _plan_rejections(state: View | Transaction, node_id: str) -> list[RejectTask
     if node is not None and is_schedulable(node):
         with isolate("node", node_id):
             tasks = state.tasks.by(node=node_id)
-            return enforce_constraints(node, tasks, partial(_get_constraining_service, state))
+            rejections = enforce_constraints(node, tasks, partial(_get_constraining_service, state))
+            return [rejection for rejection in rejections if not _may_finish(state, rejection)]
     return []
+
+
+def _may_finish(state: View | Transaction, rejection: RejectTask) -> bool:
+    """Return whether a misplaced task is an exclusive job's attempt.
+
+    A rejection would record its end while it still runs, and so let the next attempt start.
+    """
+    task = state.tasks.require(rejection.task_id)
+    if rejection.reason != CONSTRAINTS_NOT_MET or not is_open_attempt(task):
+        return False
+    service = state.services.get(task.service_id)
+    return service is not None and is_exclusive_job(state, service)
 
 
 def _get_constraining_service(state: View | Transaction, service_id: str) -> Service | None:

@@ -15,6 +15,7 @@ from manager.orchestrator.core.dependencies import (
     list_unstarted_versions,
 )
 from manager.orchestrator.core.draft import slot_order
+from manager.orchestrator.core.exclusive_jobs import describe_earlier_attempt, is_exclusive_job
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
@@ -66,6 +67,8 @@ def build_service_view(
     has_dependencies = DEPENDS_ON.is_set(service.spec.Labels) and not service.is_removed
     wait = find_wait(view, service)
     held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
+    if earlier_attempt := describe_earlier_attempt(view, service):
+        held_versions = frozenset(task.spec_version for task in tasks)
     uses_new_defaults = has_stack_default(view, service.spec, SAFE_UPDATES)
     uses_safe_updates = uses_new_defaults or is_rolling_back_immediately(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
@@ -76,7 +79,7 @@ def build_service_view(
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
-        unmet_dependencies=wait.reason,
+        unmet_dependencies=earlier_attempt or wait.reason,
         waits_for_down_node=wait.is_for_node,
         held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
@@ -94,6 +97,8 @@ def build_service_view(
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service),
         anchored_task_ids=frozenset(find_anchors(view, tasks)),
+        is_exclusive_job=is_exclusive_job(view, service),
+        waits_for_attempt=bool(earlier_attempt),
         omitted=omitted,
     )
 

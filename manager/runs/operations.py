@@ -95,7 +95,7 @@ async def run_job(env: RunsEnv, ref: str) -> JobRunResponse:
 
     def change(tx: Transaction) -> JobRunResponse:
         service = resolve_service(tx.services, ref)
-        started = start_run(service, tx.tasks.by(service=service.id), tx.now_ns)
+        started = start_run(tx, service)
         if started is None:
             return JobRunResponse(MustWait=True)
         tx.services.update(started)

@@ -10,6 +10,7 @@ A *slot* is the position of one replica, and holds its current and past tasks.
     canaries.py                            creates canary tasks; replaces the updater in a rollout
     reload_planning.py                     reloads a task's secrets instead of replacing the task
     failover.py  anchors.py                handle tasks that still serve traffic on a down node
+    exclusive_jobs.py                      keeps the attempts of a migration from overlapping
     dependencies.py                        implements the label `skep.depends_on`
     apply_actions.py                       writes a plan into a transaction
 
@@ -26,7 +27,8 @@ Invariants:
   elapsed and the old task has stopped. A healthy task is told to stop only once its replacement
   is READY (handover.py).
 - A displaced task (node down, gone, or drained past its deadline) is replaced immediately whatever
-  its restart policy, and this does not count as a restart attempt.
+  its restart policy, and this does not count as a restart attempt. The exception is an exclusive
+  job's attempt, which only its node can declare ended.
 - Reconciling a large service skips the slots that need no work (slot_index.py). If you add a step
   that reacts to a new slot condition, make the index include slots in that condition.
 - The last task of a slot is never deleted: it shows that the slot was filled.

@@ -5,10 +5,12 @@ Every change of the spec starts a new run; completed tasks of earlier runs do no
 
 from __future__ import annotations
 
+from manager.orchestrator.core.actions import DeleteTask
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.restart import is_finished
 from manager.state.queries.node_status import is_schedulable
+from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
 
 
@@ -22,6 +24,19 @@ def stop_old_runs(draft: ServiceDraft) -> None:
         desired = TaskState.SHUTDOWN if has_ended else TaskState.REMOVE
         if task.desired_state < desired:
             draft.set_desired_state(task, desired)
+
+
+def delete_unstarted_tasks(draft: ServiceDraft) -> None:
+    """Delete the tasks that are given up on an absent node before they were allowed to start.
+
+    Once stored as stopping, they would look like attempts that may run (exclusive_jobs.py).
+    A task with cluster volumes stays, since its node must release them.
+    """
+    held_ids = {task.id for task in draft.view.tasks if task.desired_state is TaskState.READY}
+    for task in draft.tasks:
+        is_given_up = task.id in held_ids and draft.may_still_be_running(task) and not task.volumes
+        if is_given_up and draft.nodes[task.node_id].status.State != NodeState.READY:
+            draft.add_action(DeleteTask(task.id))
 
 
 def reconcile_replicated_job(draft: ServiceDraft) -> None:

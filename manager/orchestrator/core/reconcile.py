@@ -10,6 +10,7 @@ from manager.orchestrator.core.expiring_leases import replace_tasks_with_expirin
 from manager.orchestrator.core.global_ import add_global_tasks, stop_ineligible_tasks
 from manager.orchestrator.core.handover import hand_over
 from manager.orchestrator.core.jobs import (
+    delete_unstarted_tasks,
     reconcile_global_job,
     reconcile_replicated_job,
     stop_old_runs,
@@ -54,6 +55,8 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
         move_drained_tasks(draft)
     hand_over(draft)
     start_waiting_tasks(draft)
+    if view.is_exclusive_job:
+        delete_unstarted_tasks(draft)
     if view.started_release:
         draft.add_action(RecordRelease(view.service.id, view.started_release))
     return draft.plan()

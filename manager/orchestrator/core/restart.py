@@ -19,6 +19,7 @@ from manager.orchestrator.core.actions import SetWaitReason
 from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS, count_crashes
 from manager.orchestrator.core.defaults import RestartSettings, restart_policy
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
+from manager.orchestrator.core.exclusive_jobs import is_open_attempt
 from manager.orchestrator.core.failover import (
     has_claim,
     has_healthy_successor,
@@ -45,6 +46,7 @@ STOP_TIMEOUT_NS = MINUTE_NS
 
 _STOP_MARGIN_NS = 30 * SECOND_NS
 _ANCHOR_POLL_NS = 5 * SECOND_NS
+_ATTEMPT_POLL_NS = SECOND_NS
 
 MAX_RESTART_HISTORY = 1000
 """The maximum number of restart times kept for `--restart-window`.
@@ -119,10 +121,18 @@ def _is_moving(draft: ServiceDraft, tasks: list[Task]) -> bool:
 
 
 def _needs_replacement(draft: ServiceDraft, task: Task) -> bool:
+    if draft.view.is_exclusive_job and _has_unknown_outcome(draft, task):
+        return False
     if task.status.State > TaskState.RUNNING:
         may_be_replaced = draft.service.job is None or task.status.State is not TaskState.COMPLETE
         return may_be_replaced and not _ended_during_delay(draft, task)
     return _is_displaced(draft, task)
+
+
+def _has_unknown_outcome(draft: ServiceDraft, task: Task) -> bool:
+    if task.status.State is TaskState.ORPHANED:
+        return task.desired_state is TaskState.COMPLETE
+    return is_open_attempt(task) and not is_up(draft.nodes.get(task.node_id))
 
 
 def _ended_during_delay(draft: ServiceDraft, task: Task) -> bool:
@@ -161,6 +171,8 @@ def _replace(draft: ServiceDraft, task: Task) -> bool:
 
 def start_waiting_tasks(draft: ServiceDraft) -> None:
     """Start tasks waiting in READY once their delay is over and the old task has stopped."""
+    if draft.view.waits_for_attempt:  # it may belong to another slot, or to a removed service
+        draft.wake_at(draft.now_ns + _ATTEMPT_POLL_NS)
     for tasks in draft.slots().values():
         for task in tasks:
             if task.desired_state is not TaskState.READY:

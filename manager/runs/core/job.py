@@ -9,9 +9,16 @@ from msgspec.structs import replace
 from manager.orchestrator.core.cron_schedule import find_schedule
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.exclusive_jobs import (
+    explain_unknown_outcome,
+    find_lost_attempt,
+    is_open_attempt,
+)
 from manager.orchestrator.core.restart import is_finished
 from manager.runs.core.one_off import describe_task
+from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
 from skep.api.errors import Conflict, InvalidArgument
@@ -36,13 +43,16 @@ def require_run(service: Service) -> JobRun:
     return service.job
 
 
-def start_run(service: Service, tasks: Iterable[Task], now_ns: int) -> Service | None:
+def start_run(tx: Transaction, service: Service) -> Service | None:
     """Return the service with a new job run started; None if it must wait for the current run.
 
     Neither the spec nor the time of the next scheduled run changes.
-    Errors:  InvalidArgument; Conflict if the job is still running.
+    Errors:  InvalidArgument; Conflict if the job is still running, or may be.
     """
     run, schedule = require_run(service), find_schedule(service)
+    tasks, now_ns = tx.tasks.by(service=service.id), tx.now_ns
+    if (lost := find_lost_attempt(tx, service)) is not None and is_open_attempt(lost):
+        raise Conflict(f"job {service.spec.Name}: {explain_unknown_outcome(tx, lost)}")
     overlap = OverlapPolicy.SKIP if schedule is None else schedule.overlap
     if overlap is not OverlapPolicy.REPLACE and _is_active(run, tasks, now_ns):
         if overlap is OverlapPolicy.WAIT:
@@ -50,7 +60,12 @@ def start_run(service: Service, tasks: Iterable[Task], now_ns: int) -> Service |
         advice = "" if schedule is None else f", or set the label {SCHEDULE}.overlap=replace"
         raise Conflict(f"the job {service.spec.Name} is still running: try again later{advice}")
     considered_ns = 0 if schedule is None else run.considered_ns or run.started_ns
-    job = JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=considered_ns)
+    job = JobRun(
+        iteration=run.iteration + 1,
+        started_ns=now_ns,
+        considered_ns=considered_ns,
+        is_on_demand=tx.schema >= FIELDS[JobRun]["is_on_demand"],
+    )
     return replace(service, job=job)
 
 
@@ -63,6 +78,11 @@ def describe_run(view: View, service: Service, iteration: int | None, now_ns: in
     if iteration != current and state in (JobRunState.RUNNING, JobRunState.RETRYING):
         state = JobRunState.REPLACED
     statuses = [describe_task(view, task) for task in tasks]
+    if iteration == current and (lost := find_lost_attempt(view, service)) and lost in tasks:
+        # Clients take a failed run's reason from its last task that has ended.
+        state, error = JobRunState.FAILED, explain_unknown_outcome(view, lost)
+        status = statuses.pop(tasks.index(lost))
+        statuses.append(replace(status, State=TaskState.ORPHANED, Err=error))
     return JobRunStatus(Iteration=iteration, State=state, Tasks=statuses)
 
 

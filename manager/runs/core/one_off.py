@@ -23,7 +23,7 @@ from skep.api.labels.table.services import STATEFUL
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
 from skep.api.types.objects import Driver
-from skep.api.types.runs import ONE_OFF_LABEL, OneOffRequest, RunTask
+from skep.api.types.runs import ONE_OFF_LABEL, UNKNOWN_OUTCOME, OneOffRequest, RunTask
 from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, TaskState, TaskStatus
 from skep.process.times import to_api_time
 
@@ -214,9 +214,10 @@ def _find_stop_reason(view: View, task: Task) -> str:
     if task.status.State < TaskState.ASSIGNED:
         return ""
     node = view.nodes.get(task.node_id)
+    outcome = f": {UNKNOWN_OUTCOME}" if task.desired_state is TaskState.COMPLETE else ""
     if node is None:
-        return "its node has left the swarm"
+        return f"its node has left the swarm{outcome}"
     if not is_up(node):
-        return f"node {node.display_name} is down"
+        return f"node {node.display_name} is down{outcome}"
     may_finish = is_moving_tasks(node) and node.drain is not None and node.drain.waits_for_jobs
     return "" if may_keep_tasks(node) or may_finish else f"node {node.display_name} was drained"

@@ -13,6 +13,7 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.exclusive_jobs import is_open_attempt
 from manager.state.core.query import View
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
@@ -25,7 +26,7 @@ from manager.state.objects.stack import (
     StackSnapshot,
     WatchedService,
 )
-from manager.state.queries.node_status import is_up
+from manager.state.queries.node_status import is_down_but_serving, is_up
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_current_since_ns,
@@ -60,15 +61,12 @@ def list_running_jobs(view: View | Transaction, revision: StackRevision) -> list
 
 def is_running_job(view: View | Transaction, service: Service) -> bool:
     """Return whether a service is a job, other than a cron job, with a starting or running task."""
-    return (
-        service.job is not None
-        and not SCHEDULE.is_set(service.spec.Labels)
-        and any(
-            task.desired_state is not TaskState.READY
-            and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
-            and is_up(view.nodes.get(task.node_id))
-            for task in view.tasks.by(service=service.id)
-        )
+    if service.job is None or SCHEDULE.is_set(service.spec.Labels):
+        return False
+    return any(
+        is_up(node := view.nodes.get(task.node_id))
+        or (is_down_but_serving(node) and task.desired_state is TaskState.COMPLETE)
+        for task in filter(is_open_attempt, view.tasks.by(service=service.id))
     )
 
 

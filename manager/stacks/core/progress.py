@@ -12,6 +12,12 @@ from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
+from manager.orchestrator.core.exclusive_jobs import (
+    describe_earlier_attempt,
+    explain_unknown_outcome,
+    find_lost_attempt,
+    find_unreported_attempt,
+)
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.reload_progress import get_ready_ns, is_reloading
 from manager.orchestrator.core.restart import is_finished
@@ -86,10 +92,12 @@ def assess_deploy(
 
 
 def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool:
-    """Return whether a service's update is paused, or a job has failed permanently."""
+    """Return whether a service's update is paused, or a job has failed permanently or is lost."""
     if service.job is None:
         return active_rollout(view, service.id) is None and is_update_paused(service)
     slots = group_slots(view, service, now_ns) if count_wanted_tasks(view, service) else {}
+    if slots and find_lost_attempt(view, service) is not None:
+        return True
     return any(_has_failed_permanently(tasks[-1], now_ns) for tasks in slots.values())
 
 
@@ -319,9 +327,15 @@ def _assess_tasks(
         *monitor_ends_ns,
         *([pending.meta.updated_ns + SCHEDULING_TIMEOUT_NS] if pending else []),
     ]
-    state, message = _find_blocker(view, revision, service, failures, pending, now_ns) or (
-        ServiceState.STARTING,
-        _describe_startup(service, tasks, len(started), wanted, _count_old_tasks(view, service)),
+    state, message = (
+        _assess_attempts(view, service)
+        or _find_blocker(view, revision, service, failures, pending, now_ns)
+        or (
+            ServiceState.STARTING,
+            _describe_startup(
+                service, tasks, len(started), wanted, _count_old_tasks(view, service)
+            ),
+        )
     )
     return replace(
         progress,
@@ -333,6 +347,16 @@ def _assess_tasks(
         wake_ns=min((time_ns for time_ns in wake_times_ns if time_ns > now_ns), default=0),
         errors=_describe_errors(view, failures),
     )
+
+
+def _assess_attempts(view: View | Transaction, service: Service) -> tuple[ServiceState, str] | None:
+    """Return the state and reason if an exclusive job waits for a node's report, else None."""
+    if task := find_lost_attempt(view, service):
+        return ServiceState.FAILED, explain_unknown_outcome(view, task)
+    if task := find_unreported_attempt(view, service):
+        return ServiceState.STARTING, explain_unknown_outcome(view, task)
+    earlier_attempt = describe_earlier_attempt(view, service)
+    return (ServiceState.STARTING, f"waits for {earlier_attempt}") if earlier_attempt else None
 
 
 def _find_blocker(
@@ -418,7 +442,7 @@ def list_failures(
         if task.status.State in _EXITED_STATES
         and task.ended_ns >= revision.meta.created_ns
         and not (task.status.State is TaskState.COMPLETE and is_finished(task, task.ended_ns))
-        and not died_with_node(task)
+        and (not died_with_node(task) or (service.job and is_finished(task, task.ended_ns)))
     ]
     return sorted(failures, key=lambda task: -task.ended_ns)
 

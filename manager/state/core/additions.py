@@ -46,7 +46,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "wireguard": 4,
     },
     RootCA: {"expiring_tokens": 3},
-    JobRun: {"is_waiting": 2, "considered_ns": 2},
+    JobRun: {"is_waiting": 2, "considered_ns": 2, "is_on_demand": 5},
     Service: {
         "image_checks": 3,
         "scaling_decisions": 3,

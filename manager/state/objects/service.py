@@ -17,12 +17,14 @@ class JobRun(Struct, frozen=True, gc=False, kw_only=True):
     is_waiting:     the run has no tasks: the job's cron schedule has not fired yet, or a
                     stack rollback skipped a job that has no schedule.
     considered_ns:  the time up to which the cron schedule has been evaluated.
+    is_on_demand:   `skep run` has started the run.
     """
 
     iteration: int = 0
     started_ns: int = 0
     is_waiting: bool = False
     considered_ns: int = 0
+    is_on_demand: bool = False
 
 
 class ImageCheck(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):

@@ -11,7 +11,7 @@ from http import HTTPStatus
 import msgspec
 
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.runs import LEASE_S, OneOffRequest, RunTask
+from skep.api.types.runs import LEASE_S, UNKNOWN_OUTCOME, OneOffRequest, RunTask
 from skep.api.types.tasks import TaskState
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.stream import DaemonStream
@@ -171,7 +171,8 @@ class _Session:
         raise self._connection_lost_error()
 
     def _connection_lost_error(self) -> Unavailable:
-        return Unavailable(f"lost the connection to {self._task.Name} on node {self._task.Node}")
+        name, node = self._task.Name, self._task.Node
+        return Unavailable(f"lost the connection to {name} on node {node}: {UNKNOWN_OUTCOME}")
 
     def _interrupt(self, _number: int) -> None:
         """Forward the first Ctrl-C to the command. A second one exits and removes the task."""

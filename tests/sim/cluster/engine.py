@@ -154,7 +154,11 @@ class SimulatedEngine:
 
     def inspect(self, container_id: str) -> RunningContainer:
         container = self._get(container_id)
-        return RunningContainer(4711 * container.is_running, volumes=tuple(container.volumes))
+        return RunningContainer(
+            4711 * container.is_running,
+            volumes=tuple(container.volumes),
+            has_exited=container.exit is not None and not container.is_running,
+        )
 
     async def wait_healthy(self, container_id: str) -> bool:
         container = self._get(container_id)

@@ -91,12 +91,18 @@ class Shop:
         await self.deploy(migration_s=1)
 
     async def deploy(
-        self, repository: str = "web", replicas: int = 3, migration_s: float = 5
+        self,
+        repository: str = "web",
+        replicas: int = 3,
+        migration_s: float = 5,
+        *,
+        replaces: bool = False,
     ) -> None:
         """Start to deploy a new release."""
         self._releases += 1
         image = f"{repository}:{self._releases}"
         body = {"Spec": _build_stack(image, replicas, migration_s), "Deadline": _DEADLINE_NS}
+        body["Replace"] = replaces
         response = await self._cluster.request("POST", "/stacks/shop/deploy", body)
         self.images[response["Revision"]] = image
 

@@ -8,8 +8,8 @@ from tests.sim.cluster import faults
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.oracle import Rule
-from tests.sim.cluster.shop import CACHE, MIGRATION, WEB
-from tests.sim.cluster.world import Violation, wait_until
+from tests.sim.cluster.shop import CACHE, WEB
+from tests.sim.cluster.world import Violation
 
 
 def breaks(rule):
@@ -20,18 +20,6 @@ async def install_on_workers(cluster, rule):
     """Install the application under one rule, and keep all its replicas off the manager."""
     await cluster.update_node(cluster["m1"], Availability="pause")
     return await install_shop(cluster, {rule})
-
-
-@breaks(Rule.ONE_MIGRATION)
-@simulated(managers=1, workers=2)
-async def test_migration_whose_daemon_is_away_does_not_start_again(cluster):
-    shop, _ = await install_on_workers(cluster, Rule.ONE_MIGRATION)
-    await shop.deploy(migration_s=100)
-    assert await wait_until(lambda: cluster.list_running(MIGRATION), 30)
-    ((machine, _),) = cluster.list_running(MIGRATION)
-    await asyncio.sleep(3)
-
-    await faults.kill_daemon(cluster, machine, 40)
 
 
 @breaks(Rule.STATUS_IS_TRUE)

@@ -19,7 +19,7 @@ from skep.api.filters import Filters
 from skep.api.types.access import Quota
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.nodes import DrainRequest
-from skep.api.types.runs import LEASE_S, JobRunState, OneOffRequest
+from skep.api.types.runs import LEASE_S, UNKNOWN_OUTCOME, JobRunState, OneOffRequest
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
@@ -261,7 +261,8 @@ def test_client_learns_of_a_lost_node_which_removes_the_container_on_its_return(
     runs.wait(LEASE_S + 3)
 
     assert (status.State, status.ExitCode) == (TaskState.SHUTDOWN, None)
-    assert (status.Err, one_off.id in runs.view.tasks) == (f"node {status.Node} is down", False)
+    assert status.Err == f"node {status.Node} is down: {UNKNOWN_OUTCOME}"
+    assert one_off.id not in runs.view.tasks
     runs.reconnect(one_off.node_id)
     runs.wait(2)
     assert runs.is_gone(one_off)
