@@ -23,6 +23,7 @@ Invariants:
   lost its log must rejoin with a new Raft id.
 - Proposals, reads, received messages and finished writes are processed immediately
   (`RaftDriver.process_now`); everything else waits for the next iteration of the event loop.
+- A member whose disk hangs gives up leadership, and starts no election (disk_watchdog.py).
 - Timers decide only when an election begins (settings.py). Reads use no lease and no clock.
 - An up-to-date follower acknowledges an append before applying the entries that the append commits.
 

@@ -6,9 +6,11 @@ import asyncio
 import heapq
 import itertools
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 from manager.raft.core.errors import ProposalDropped
 from manager.raft.core.ready import ReadState
+from manager.raft.storage.interface import DiskHung
 from skep.api.errors import Overloaded
 from skep.api.swarm_errors import NoLeader
 
@@ -62,7 +64,7 @@ class ReadBarriers:
     async def wait(self, now_s: float) -> None:
         """Return when everything committed before the call is applied here.
 
-        Errors:  NoLeader; Overloaded if a leader exists, but the read still times out.
+        Errors:  NoLeader; DiskHung; Overloaded if a leader exists, but the read still times out.
         """
         loop = asyncio.get_running_loop()
         waiter: _Waiter = loop.create_future()
@@ -95,10 +97,19 @@ class ReadBarriers:
 
     async def wait_applied(self, index: int) -> None:
         """Return when an entry that is known to be committed is applied here."""
-        waiter: _Waiter = asyncio.get_running_loop().create_future()
-        heapq.heappush(self._confirmed, (index, next(self._sequence), [waiter]))
-        self._release_readers()
-        await waiter
+        while self._applied_index < index:
+            waiter: _Waiter = asyncio.get_running_loop().create_future()
+            heapq.heappush(self._confirmed, (index, next(self._sequence), [waiter]))
+            with suppress(DiskHung):
+                await waiter
+
+    def fail_unapplied_reads(self) -> None:
+        """Fail the reads that wait for entries, which cannot be applied while the disk hangs."""
+        while self._confirmed:
+            _, _, waiters = self._confirmed.pop()
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_exception(DiskHung())
 
     def on_read_states(self, states: Iterable[ReadState], now_s: float) -> None:
         """Handle read indexes that consensus has confirmed."""

@@ -37,6 +37,7 @@ class ConsensusStatus:
     leader_round_trip_s: float = 0.0
     saturated_peers: tuple[int, ...] = ()
     deposition_ages_s: tuple[float, ...] = ()
+    is_disk_hung: bool = False
 
     @property
     def term(self) -> int:
@@ -79,6 +80,7 @@ class RaftMemberStatus(Struct, frozen=True, kw_only=True):
     leader_round_trip_s: float = 0.0
     saturated_peers: tuple[int, ...] = ()
     deposition_ages_s: tuple[float, ...] = ()
+    is_disk_hung: bool = False
 
 
 class StatusSource(Protocol):

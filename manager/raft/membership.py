@@ -135,8 +135,15 @@ class MembershipManager:
             raise NotLeader
         await self._commit_conf_change(ConfChangeKind.REMOVE, raft_id, None)
 
-    async def transfer_leadership(self) -> None:
-        """Transfer leadership to the most up-to-date voter. Errors: Unavailable."""
+    def is_replaceable_leader(self) -> bool:
+        """Return whether this member leads, and the others can elect a leader without its vote."""
+        status = self._raft.status()
+        others = [voter for voter in status.conf.voters if voter != self._raft_id]
+        has_quorum = sum(map(self._is_reachable, others)) > len(status.conf.voters) // 2
+        return bool(status.peers) and has_quorum
+
+    async def transfer_leadership(self, rank: int = 0) -> None:
+        """Transfer leadership to a voter; rank 0 is the most up-to-date. Errors: Unavailable."""
         status = self._raft.status()
         if not status.peers:
             return
@@ -147,7 +154,7 @@ class MembershipManager:
         ]
         if not candidates:
             raise Unavailable("no other manager can lead")
-        _, transferee = max(candidates)
+        _, transferee = sorted(candidates, reverse=True)[rank % len(candidates)]
         self._transfer_end_s = self._clock.now_s() + self._contact_timeout_s
         self._raft.transfer_leader(transferee)
         self._wake()

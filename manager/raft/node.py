@@ -17,6 +17,7 @@ from manager.raft.core.messages import NONE, HardState, Message, MessageKind, Sn
 from manager.raft.core.raft import Raft
 from manager.raft.core.ready import Ready
 from manager.raft.core.status import RaftRole
+from manager.raft.disk_watchdog import DiskWatchdog
 from manager.raft.driver import RaftDriver
 from manager.raft.inbound import PeerReceiver
 from manager.raft.leader_tracker import LeaderState, LeaderTracker
@@ -37,6 +38,8 @@ log = structlog.get_logger(__name__)
 
 _READ_PREFIX_RANGE = 1 << 63
 _LINK_SAMPLE_S = 0.25
+# Peers repeat these, and the replies wait for the disk, so they would pile up while it hangs.
+_REPEATED_KINDS = frozenset({MessageKind.APPEND, MessageKind.PRE_VOTE})
 
 
 class RaftNode:
@@ -89,6 +92,7 @@ class RaftNode:
             clock,
             self._on_failure,
         )
+        self._disk = DiskWatchdog(storage, clock, self._raft.report_disk)
         self._writer = self._create_writer(stored.hard_state)
         self._driver = self._create_driver()
         self.membership = self._create_membership(local_member)
@@ -176,6 +180,8 @@ class RaftNode:
                 group.create_task(self._snapshots.run(), name="raft.snapshots")
                 group.create_task(self._run_ticker(), name="raft.ticks")
                 group.create_task(self.membership.run(), name="raft.membership")
+                group.create_task(self._disk.run_probes(), name="raft.disk_probes")
+                group.create_task(self._disk.run_transfers(self.membership), name="raft.transfers")
                 self._started.set()
                 await self._failure
         except BaseExceptionGroup as errors:
@@ -222,7 +228,7 @@ class RaftNode:
         """Wait until everything committed before the call has been applied locally.
 
         Errors:  NoLeader if there is no leader within `read_timeout_s`; Overloaded, after a much
-                 longer timeout, if there is a leader but the read does not complete.
+                 longer timeout, if there is a leader but the read does not complete; DiskHung.
         """
         # A leader is ready once it has applied an entry of its own term. Only then is it sure to
         # know of every entry committed in earlier terms.
@@ -282,6 +288,7 @@ class RaftNode:
             leader_round_trip_s=leader_link.round_trip_s if leader_link else 0.0,
             saturated_peers=self._link_history.list_saturated_peers(),
             deposition_ages_s=self._link_history.list_leadership_loss_ages_s(self._clock.now_s()),
+            is_disk_hung=self._disk.is_hung,
         )
 
     async def take_snapshot(self) -> None:
@@ -351,6 +358,9 @@ class RaftNode:
                 self._driver.tick()
             self._proposals.tick(now_s)
             self._barriers.tick(now_s)
+            self._disk.tick(self._settings.tick_s)
+            if self._disk.is_hung:
+                self._barriers.fail_unapplied_reads()
 
     def _update_timing(self) -> None:
         """Scale the timers to the RTT of the link to the leader, or else of the slowest link."""
@@ -389,9 +399,12 @@ class RaftNode:
         self._driver.deliver(message)
 
     def _receive(self, messages: Sequence[Message]) -> None:
+        if self._disk.is_hung:
+            messages = [message for message in messages if message.kind not in _REPEATED_KINDS]
         self._driver.receive(messages)
 
     def _on_written(self) -> None:
+        self._disk.record_write()
         self._driver.process_now()
 
     def _send(self, message: Message) -> None:

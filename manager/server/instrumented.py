@@ -25,6 +25,10 @@ class InstrumentedStorage:
         await self._storage.write(batch)
         self._observe(time.perf_counter() - started_s)
 
+    async def probe_disk(self) -> None:
+        """Make a synced write that changes nothing."""
+        await self._storage.probe_disk()
+
     async def stage_snapshot(self) -> int:
         """Start a new snapshot; return the handle under which to write its chunks."""
         return await self._storage.stage_snapshot()

@@ -12,6 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.raft.proposals import NotDone, NotLeader, OutcomeUnknown
+from manager.raft.storage.interface import DiskHung
 from manager.routing.local_call import FORWARDED_KEY, IS_STALE_KEY, serve_local
 from skep.api.access.control import PageNotFound
 from skep.api.access.operation import Operation, Server
@@ -120,8 +121,11 @@ class LeaderProxy:
 
     async def _read_from_leader(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Forward a read to the leader if possible; otherwise serve it from the local state."""
+        serve_locally = self._app
         try:
             await self._leadership.read_barrier()
+        except DiskHung:  # the leader is reachable, and only this manager is behind
+            serve_locally = self._serve_stale
         except Unavailable:
             await self._serve_stale(scope, receive, send)
             return
@@ -137,7 +141,7 @@ class LeaderProxy:
         ):
             await _send_response(send, response)
         else:
-            await self._app(scope, receive, send)
+            await serve_locally(scope, receive, send)
 
     async def _serve_stale(self, scope: Scope, receive: Receive, send: Send) -> None:
         scope["state"][IS_STALE_KEY] = True

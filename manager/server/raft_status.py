@@ -79,6 +79,7 @@ class RaftStatusView:
             leader_round_trip_s=status.leader_round_trip_s,
             saturated_peers=status.saturated_peers,
             deposition_ages_s=status.deposition_ages_s,
+            is_disk_hung=status.is_disk_hung,
         )
 
     async def remote_status(self, address: str) -> RaftMemberStatus:

@@ -86,4 +86,5 @@ def _build_report(
         RoundTripSeconds=round(status.leader_round_trip_s, 4),
         IsLinkSaturated=member.raft_id in saturated_peers,
         DeposedSecondsAgo=[round(age_s, 1) for age_s in status.deposition_ages_s],
+        IsDiskHung=status.is_disk_hung,
     )

@@ -50,6 +50,9 @@ class FakeLog:
             self.entries.extend(batch.entries)
         self.hard_state = batch.hard_state or self.hard_state
 
+    async def probe_disk(self) -> None:
+        await self.wait_for_disk()
+
     async def stage_snapshot(self) -> int:
         self._handles += 1
         return self._handles

@@ -91,6 +91,7 @@ async def _observe(
         unreachable_learners={
             name: m.Address for name, m in members if not m.IsVoter and not m.IsReachable
         },
+        hung_managers={m.NodeID: name for name, m in members if m.IsDiskHung},
         overload_lags_s={name: m.LagSeconds for name, m in members if m.IsOverloaded},
         manager_links=[
             ManagerLink(name, m.RoundTripSeconds, m.IsLinkSaturated, m.DeposedSecondsAgo)

@@ -158,6 +158,10 @@ class Raft:
         elif state.role is RaftRole.LEADER and (progress := state.tracker.peers.get(peer)):
             progress.is_recently_active |= state.config.read_mode is ReadMode.SAFE
 
+    def report_disk(self, is_hung: bool) -> None:
+        """Report whether writes hang. Meanwhile, this member starts no election."""
+        self._state.is_disk_hung = is_hung
+
     def set_timing(self, election_ticks: int, heartbeat_ticks: int) -> None:
         """Change the timers. Errors: InvalidArgument.
 

@@ -87,6 +87,7 @@ class RaftState:
         "has_transferred_leadership",
         "heartbeat_elapsed",
         "id",
+        "is_disk_hung",
         "lead_transferee",
         "leader",
         "log",
@@ -104,6 +105,7 @@ class RaftState:
 
     def __init__(self, config: MemberConfig, log: RaftLog, hard_state: HardState) -> None:
         self.config = config
+        self.is_disk_hung = False
         self.id = config.id
         self.log = log
         self.tracker = ProgressTracker(
@@ -174,11 +176,12 @@ class RaftState:
         self.election_timeout = ticks + self.config.random_below(ticks)
 
     def is_promotable(self) -> bool:
-        """Return whether this member is a voter and no snapshot is being restored."""
+        """Return whether this member is a voter that can write, and restores no snapshot."""
         own_progress = self.tracker.peers.get(self.id)
         return (
             own_progress is not None
             and not own_progress.is_learner
+            and not self.is_disk_hung
             and self.log.unstable.snapshot is None
         )
 

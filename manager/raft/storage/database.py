@@ -89,6 +89,10 @@ class RaftFile:
             state = self._put_state(state)
         self._on_commit(state)
 
+    def probe_disk(self) -> None:
+        """Make a synced write that changes nothing."""
+        self._mark.rewrite(self._state.sequence)
+
     def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
         sealed = self._codec.seal_chunk(handle, number, chunk)

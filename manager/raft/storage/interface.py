@@ -9,11 +9,21 @@ from typing import Protocol
 
 from manager.raft.core.messages import Entry, EntryId, HardState, SnapshotMeta
 from manager.raft.storage.cipher import Cipher
-from skep.api.errors import Internal
+from skep.api.errors import Internal, Unavailable
 
 
 class LogFailed(Internal):
     """A write failed. The state on disk is unknown, so the manager must stop."""
+
+
+class DiskHung(Unavailable):
+    """The manager cannot store the entries that a read must include."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "this manager's disk does not answer, so its state is out of date: use another "
+            "manager, and see `skep status`"
+        )
 
 
 class LogDamaged(Internal):
@@ -76,6 +86,10 @@ class RaftStorage(Protocol):
 
     async def write(self, batch: WriteBatch) -> None:
         """Write a batch atomically."""
+        ...
+
+    async def probe_disk(self) -> None:
+        """Make a synced write that changes nothing, and also succeeds on a full disk."""
         ...
 
     async def stage_snapshot(self) -> int:

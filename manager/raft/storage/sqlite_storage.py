@@ -114,6 +114,10 @@ class SqliteRaftStorage:
         await self._run(partial(self._file.write, batch))
         self._checkpoint_if_due()
 
+    async def probe_disk(self) -> None:
+        """Make a synced write that changes nothing, and also succeeds on a full disk."""
+        await self._run(self._file.probe_disk)
+
     async def stage_snapshot(self) -> int:
         """Start a new snapshot; return the handle under which to write its chunks."""
         self._last_handle += 1

@@ -15,6 +15,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     RoundTripSeconds:  the round-trip time between this manager and the leader.
     IsLinkSaturated:  replication is limited by the bandwidth from the leader to this manager.
     DeposedSecondsAgo:  the age of each recent involuntary loss of leadership by this manager.
+    IsDiskHung:  its disk does not answer, so it stores no change, and does not vote.
     """
 
     NodeID: str
@@ -36,6 +37,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     RoundTripSeconds: float = 0.0
     IsLinkSaturated: bool = False
     DeposedSecondsAgo: list[float] = field(default_factory=list)
+    IsDiskHung: bool = False
     Error: str = ""
 
 

@@ -39,6 +39,7 @@ from manager.monitoring.overview.core.cluster import (
 from manager.monitoring.overview.core.credentials import check_credentials
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.machines import check_joins, check_removals, check_upgrade
+from manager.monitoring.overview.core.manager_disks import check_manager_disks
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.recent_changes import RecentChanges
 from manager.monitoring.overview.core.running_tasks import (
@@ -100,6 +101,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     partition_message: str = ""
     voters: Sequence[Voter]
     unreachable_learners: Mapping[str, str] = {}
+    hung_managers: Mapping[str, str] = {}  # the names of managers with a hung disk, by node id
     overload_lags_s: Mapping[str, float] = {}
     manager_links: Sequence[ManagerLink] = ()
     autoscalers: Sequence[AutoscalerStatus] = ()
@@ -182,6 +184,8 @@ def _iter_manager_checks(view: View, observed: Observations, now_ns: int) -> _Ch
     if observed.has_leader:
         yield "the new managers", partial(check_learners, observed.unreachable_learners)
         yield "the new managers", partial(check_members, view, observed.member_ids, now_ns)
+    check_disks = partial(check_manager_disks, observed.hung_managers, observed.health_reports)
+    yield "the managers' disks", partial(check_disks, observed.leader_id)
     yield "overload", partial(check_overload, observed.overload_lags_s)
     yield "the managers' links", partial(check_manager_links, view, observed.manager_links)
     yield "the managers' loops", partial(_check_loops, observed)

@@ -399,6 +399,7 @@ export interface ManagerReport {
   RoundTripSeconds: number;
   IsLinkSaturated: boolean;
   DeposedSecondsAgo: Array<number>;
+  IsDiskHung: boolean;
   Error: string;
 }
 
