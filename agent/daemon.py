@@ -55,6 +55,7 @@ from skep.process.malloc import limit_malloc_arenas
 from skep.process.recent_logs import DAEMON, get_recent_log_path
 from skep.process.supervisor import Loop
 from skep.process.tasks import cancel, wait_first
+from skep.process.thread_pool import OverflowThreadPool
 from skep.process.version import installed_version
 from skep.registry import config_file
 
@@ -121,6 +122,11 @@ def _get_remapped_root(settings: Settings) -> RemappedRoot | None:
     return RemappedRoot(settings.data_root, *settings.id_maps.root)
 
 
+async def _load_swarm_settings(swarm: swarm_wiring.SwarmWiring, engine: Engine) -> None:
+    await swarm.load(engine.records)
+    await _follow_policy(engine, swarm.access)
+
+
 async def _follow_policy(engine: Engine, access: AccessReplica) -> None:
     """Give the engine the node's copy of the access policy, and its later changes."""
     engine.containers.scopes.set_source(access)
@@ -134,13 +140,13 @@ async def _serve(
 ) -> None:
     signals = _queue_signals()
     live_settings = LiveSettings(config.settings, config.origin.compatibility_level)
-    await _write_registry_settings(config.settings)
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config, has_own_tls=any(listener.tls for listener in listeners))
+    thread_watcher = _install_thread_pool(swarm)
+    await _write_registry_settings(config.settings)
     log_keeper = TaskLogKeeper(live_settings, SystemClock())
     engine = await start(live_settings, swarm.view, log_keeper)
-    await swarm.load(engine.records)
-    await _follow_policy(engine, swarm.access)
+    await _load_swarm_settings(swarm, engine)
     audit = NodeAudit(
         config.settings, swarm.access, partial(find_owner, engine), partial(describe_object, engine)
     )
@@ -186,7 +192,7 @@ async def _serve(
     await cancel(api_port)
     await server.stop(_STREAM_GRACE_S)
     await audit.close()
-    await cancel(address_watcher, log_retention)
+    await cancel(address_watcher, log_retention, thread_watcher)
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
@@ -221,6 +227,12 @@ def _queue_signals() -> asyncio.Queue[signal.Signals]:
 
 def _supervise(swarm: swarm_wiring.SwarmWiring, name: str, loop: Loop) -> asyncio.Task[None]:
     return asyncio.create_task(swarm.supervisor.run({name: loop}))
+
+
+def _install_thread_pool(swarm: swarm_wiring.SwarmWiring) -> asyncio.Task[None]:
+    threads = OverflowThreadPool()
+    asyncio.get_running_loop().set_default_executor(threads)
+    return _supervise(swarm, "thread pool", partial(threads.watch, SystemClock()))
 
 
 def _start_api_port(

@@ -48,7 +48,7 @@ class Hooks:
     on_settings:     applies a session message, before the node counts as joined. An error ends the
                      session, so work that may fail belongs in a loop.
     describe:        adds to the node's description.
-    get_error:       returns why the node takes no tasks, or "".
+    get_error:       returns the disk fault for which the node takes no tasks, or "".
     wait_for_networks:  waits until containers can attach to the swarm's networks.
     has_host_state:  returns whether even a failed join has changed the host, so that it must leave.
     """

@@ -6,6 +6,7 @@ A document that this release cannot decode grants no rights.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
@@ -33,6 +34,8 @@ from skep.process.tasks import wait_first
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
+
+_SAVE_TIMEOUT_S = 2.0
 _RetryWrite = Callable[[Callable[[], Awaitable[bool]]], None]
 
 
@@ -138,7 +141,11 @@ class AccessReplica:
         assert self._records is not None
         changes = [RecordChange("access", k, self._documents.get(k)) for k in self._unsaved_keys]
         try:
-            await self._records.apply(changes)
+            async with asyncio.timeout(_SAVE_TIMEOUT_S):
+                await self._records.apply(changes)
+        except TimeoutError:  # a hung disk must not hold up the next revocation
+            log.warning("access.policy_not_stored", error="the disk does not answer")
+            return False
         except SkepError as error:
             log.warning("access.policy_not_stored", error=error.message)
             return False

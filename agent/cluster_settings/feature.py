@@ -19,16 +19,20 @@ def build_hooks(
     writes: WriteRetrier,
 ) -> Hooks:
     """Return the hook that applies both. `set_trust_policy` returns whether the disk has it."""
-    trust_policy = b""
+    trust_policy, level = b"", ""
 
     async def save_trust_policy() -> bool:
         return await set_trust_policy(trust_policy)
 
+    async def save_level() -> bool:
+        await set_compatibility_level(level)
+        return True
+
     async def on_settings(message: SessionMessage) -> None:
-        nonlocal trust_policy
-        trust_policy = message.trust_policy
+        nonlocal trust_policy, level
+        trust_policy, level = message.trust_policy, message.compatibility_level
         await writes.attempt(save_trust_policy)
-        await set_compatibility_level(message.compatibility_level)
+        await writes.attempt(save_level)
 
     return Hooks(on_settings=on_settings)
 

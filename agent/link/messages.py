@@ -32,6 +32,7 @@ class SessionRequest(Struct, frozen=True, kw_only=True):
     manager_address: str = ""
     data_path_address: str = ""
     host_networks: HostNetworks | None = None
+    has_disk_fault: bool = False
     is_probe: bool = False  # only look up the leader, without opening a session
 
 
@@ -76,6 +77,7 @@ async def watch_session(
         manager_address=registration.manager_address,
         data_path_address=registration.data_path_address,
         host_networks=_host_networks_to_wire(registration.host_networks),
+        has_disk_fault=registration.has_disk_fault,
         is_probe=registration.is_probe,
     )
     async for message in link.watch(calls.SESSION, request):

@@ -65,6 +65,8 @@ _MAX_REDIRECTS = 3
 _LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
 _LEADER_CHECK_TIMEOUT_S = 10.0
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
+# A disk may recover during the registration, before the worker watches it for this session.
+_DISK_CHECK_INTERVAL_S = 5.0
 # This only limits slow managers: if one is unreachable, the connect timeout expires much sooner.
 _REGISTRATION_TIMEOUT_S = 60.0
 _BUSY_REGISTRATION_S = 4.0  # the expected time to connect and register with a busy leader
@@ -479,8 +481,11 @@ class ManagerSession:
         return message if isinstance(message, LeaderRedirect) else LeaderRedirect("", address)
 
     async def _poll_description(self, request: SessionRequest) -> None:
+        delay_s = (
+            _DISK_CHECK_INTERVAL_S if request.has_disk_fault else _DESCRIPTION_CHECK_INTERVAL_S
+        )
         while True:
-            await self._env.clock.sleep(_DESCRIPTION_CHECK_INTERVAL_S)
+            await self._env.clock.sleep(delay_s)
             if await self._is_outdated(request):
                 return
 
@@ -492,6 +497,8 @@ class ManagerSession:
 
     async def _is_outdated(self, request: SessionRequest) -> bool:
         current = await self._env.build_request("")
+        if request.has_disk_fault and not current.has_disk_fault:
+            return True
         return current.description != request.description or has_network_change(
             request.host_networks, current.host_networks
         )

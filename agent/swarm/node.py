@@ -122,6 +122,7 @@ class SwarmNode:
         self._status_deadline_s = 0.0
         self._announced_role: NodeRole | None = None
         self._announced_managers = state.managers
+        self._announced_roots = b""
         self._managers_lock = asyncio.Lock()
         self.writes = WriteRetrier(env.clock)
 
@@ -463,6 +464,7 @@ class SwarmNode:
             manager_address=self.state.advertise,
             data_path_address=self.data_path_address,
             host_networks=await self._env.host_networks(),
+            has_disk_fault=bool(self._features.error_message),
         )
 
     async def _on_session_message(self, message: SessionMessage) -> None:
@@ -475,8 +477,8 @@ class SwarmNode:
         if message.role not in {self._announced_role, certificates.role}:
             self._status_deadline_s = asyncio.get_running_loop().time() + _STATUS_TIMEOUT_S
         self._announced_role = message.role
-        await certificates.update_roots(message.roots)
-        await self.writes.attempt(certificates.save_roots)
+        self._announced_roots = message.roots
+        await self.writes.attempt(self._save_roots)
         if message.renew_certificate or message.role is not certificates.role:
             certificates.request_renewal()
         managers = tuple(KnownManager(*manager) for manager in message.managers)
@@ -484,6 +486,10 @@ class SwarmNode:
             self._announced_managers = managers
             await self.writes.attempt(self._save_managers)
         self._changed.notify()
+
+    async def _save_roots(self) -> bool:
+        await self._env.certificates.update_roots(self._announced_roots)
+        return await self._env.certificates.save_roots()
 
     async def _save_managers(self) -> bool:
         async with self._managers_lock:
