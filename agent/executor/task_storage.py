@@ -50,8 +50,16 @@ class TaskRecordStore(Protocol):
         """Delete these records."""
         ...
 
-    async def probe_disk(self) -> None:
-        """Check that the disk is writable by writing and deleting a small file."""
+    @property
+    def probed_directory(self) -> str:
+        """The directory of the current or last probe."""
+        ...
+
+    async def probe_disk(self, *, needs_space: bool) -> None:
+        """Make a synced write to each of the node's disks.
+
+        Errors:  NoSpaceLeft, only with `needs_space`; OSError if the probe could not run.
+        """
         ...
 
     async def close(self) -> None:

@@ -1,8 +1,9 @@
-"""Monitor the node's disk, so that managers assign no new tasks while it is full or failing."""
+"""Probe the node's disks, so that it gets no new tasks while one is full, fails or hangs."""
 
 from __future__ import annotations
 
 import asyncio
+from typing import Final, Never
 
 import structlog
 
@@ -10,19 +11,24 @@ from agent.executor.task_storage import TaskRecordStore
 from agent.link.link import Link
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import PauseRequest
-from skep.api.errors import SkepError
+from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
+from skep.api.types.node_health import NodeProblem
 from skep.process.clock import Clock
+from skep.process.disk_probe import PROBE_INTERVAL_S, PROBE_TIMEOUT_S
 from skep.process.notifier import Notifier
+from skep.process.tasks import race, wait_first
 
 log = structlog.get_logger(__name__)
 
-_CHECK_INTERVAL_S = 5.0
+_STEP_S: Final = 0.5
+_OVERDUE_S: Final = 5.0
+_ADVICE: Final = "the node takes no new tasks: see `dmesg` there, and check the device"
 
 
 class DiskFailureMonitor:
-    """Probes the disk after a task or write has failed, and then repeatedly until it recovers.
+    """Probes the disks regularly. Only after a failure does a probe also need free space.
 
-    `error_message` describes the disk error, and is "" while the disk works.
+    `error_message` describes the fault, and is "" while the disks work.
     """
 
     def __init__(self, records: TaskRecordStore, clock: Clock) -> None:
@@ -30,46 +36,88 @@ class DiskFailureMonitor:
         self._clock = clock
         self._check_requested = asyncio.Event()
         self._changed = Notifier()
+        self._problems: list[NodeProblem] = []
+        self._waited_s = 0.0
         self.error_message = ""
 
+    def list_problems(self) -> list[NodeProblem]:
+        """Return an error for a dead or hung disk. `DiskSpaceMonitor` reports a full one."""
+        return self._problems
+
+    def is_overdue(self) -> bool:
+        """Return whether a probe takes so long that the disk's state is unknown."""
+        return self._waited_s >= _OVERDUE_S and not self._problems
+
     def request_check(self) -> None:
-        """Request a check, after a failure that the disk may have caused."""
+        """Request a probe that needs space, after a failure that the disk may have caused."""
         self._check_requested.set()
 
-    async def run(self) -> None:
-        """Check the disk on request, until cancelled."""
+    async def run(self) -> Never:
+        """Probe the disks until cancelled."""
         while True:
-            await self._check_requested.wait()
+            needs_space = self._check_requested.is_set()
             self._check_requested.clear()
-            await self._check()
-            while self.error_message:
-                await self._clock.sleep(_CHECK_INTERVAL_S)
-                await self._check()
-            await self._clock.sleep(_CHECK_INTERVAL_S)
+            await self._check(needs_space=needs_space)
+            if needs_space:  # a crash loop must not cause a stream of large writes
+                await self._clock.sleep(PROBE_INTERVAL_S)
+            else:
+                await wait_first(self._clock.sleep(PROBE_INTERVAL_S), self._check_requested.wait())
 
     async def pause_until_recovered(self, link: Link) -> None:
-        """Wait for a disk failure, ask the managers to pause this node, and wait for recovery.
+        """Wait for a disk fault, announce it to the leader, and wait for recovery.
 
-        A paused node keeps its tasks, but is assigned no new ones. This call returns when the disk
-        has recovered, which restarts the session and makes the node ready again.
+        The node keeps its running tasks, but is assigned no new ones. This call returns when the
+        disk has recovered, which restarts the session and makes the node ready again.
 
-        Errors:  SkepError if the RPC fails.
+        Errors:  SkepError if the leader refuses the call.
         """
         await self._changed.wait_for(lambda: bool(self.error_message))
-        await link.call(calls.PAUSE, PauseRequest(session_id=link.session_id, has_disk_fault=True))
-        await self._changed.wait_for(lambda: not self.error_message)
+        request = PauseRequest(session_id=link.session_id, has_disk_fault=True)
+        while self.error_message:
+            try:
+                await link.call(calls.PAUSE, request)
+            except Unavailable:
+                # The leader may use the same disk. Keep the session, which carries the report.
+                await self._clock.sleep(PROBE_INTERVAL_S)
+            else:
+                await self._changed.wait_for(lambda: not self.error_message)
 
-    async def _check(self) -> None:
-        previous_message = self.error_message
+    async def _check(self, *, needs_space: bool) -> None:
+        """Run one probe. A fault ends only with a probe that succeeds before its deadline."""
+        write = self._records.probe_disk(needs_space=needs_space)
         try:
-            await self._records.probe_disk()
+            async with race(write, self._wait_for_deadline()) as (probe, _):
+                if is_late := not probe.done():
+                    cause = f"a write has taken over {PROBE_TIMEOUT_S:g} s"
+                    self._report("disk-hung", f"does not answer ({cause})")
+                await probe
+        except NoSpaceLeft as error:
+            self._set_fault(error.message, [])
+            self.request_check()
         except SkepError as error:
-            self.error_message = f"this node takes no new tasks: {error.message}"
+            self._report("disk-failed", f"fails ({error.message})")
+            self.request_check()
         else:
-            self.error_message = ""
-        if self.error_message and not previous_message:
-            log.error("disk.takes_no_tasks", reason=self.error_message)
-        elif previous_message and not self.error_message:
+            if not is_late:
+                self._set_fault("", [])
+        finally:
+            self._waited_s = 0.0
+
+    async def _wait_for_deadline(self) -> None:
+        """Sleep in short steps, so that a stall of this process is not charged to the disk."""
+        while self._waited_s < PROBE_TIMEOUT_S:
+            await self._clock.sleep(_STEP_S)
+            self._waited_s += _STEP_S
+
+    def _report(self, reason: str, state: str) -> None:
+        fault = f"the disk of {self._records.probed_directory} {state}"
+        self._set_fault(fault, [NodeProblem(reason=reason, message=f"{fault}, so {_ADVICE}")])
+
+    def _set_fault(self, fault: str, problems: list[NodeProblem]) -> None:
+        message = fault and f"this node takes no new tasks: {fault}"
+        if message and not self.error_message:
+            log.error("disk.takes_no_tasks", reason=message)
+        elif self.error_message and not message:
             log.info("disk.takes_tasks_again")
-        if self.error_message != previous_message:
-            self._changed.notify()
+        self.error_message, self._problems = message, problems
+        self._changed.notify()

@@ -38,9 +38,17 @@ def build_hooks(worker: TaskWorker) -> Hooks:
     )
 
 
+def add_health_sources(health: HealthMonitor, worker: TaskWorker) -> None:
+    """Include the worker's tasks and disks in the node's health reports."""
+    health.add_pending_source("the tasks", worker.has_unreported_tasks)
+    health.add_pending_source("the disks", worker.disk_monitor.is_overdue)
+    health.add_problem_source("the disks' writes", worker.disk_monitor.list_problems)
+
+
 def _create(context: NodeContext) -> Hooks:
     engine, containers = context.engine, context.engine.containers
     settings = containers.settings
+    data_root = settings.current.data_root
     executor = EngineExecutor(
         containers, engine.overlay.state, context.get(PeerPuller), context.get(ImageCollector)
     )
@@ -51,7 +59,9 @@ def _create(context: NodeContext) -> Hooks:
             files=create_task_files(containers),
             credential_files=context.get(TmpfsCredentialFiles),
             sockets=LimitedSockets(settings.current.exec_root / "sockets", context.app),
-            records=TaskDatabase(context.node.directory / "tasks.db"),
+            records=TaskDatabase(
+                context.node.directory / "tasks.db", (data_root, data_root / "volumes")
+            ),
             logs=EngineLogs(containers, context.app.state.kept_logs),
             clock=context.clock,
             random=context.random,
@@ -65,7 +75,7 @@ def _create(context: NodeContext) -> Hooks:
     )
     context.add(worker.log_publisher)
     health = context.get(HealthMonitor)
-    health.add_pending_source("the tasks", worker.has_unreported_tasks)
+    add_health_sources(health, worker)
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
     check_networks = partial(
         check_disconnected_tasks, worker.list_running_tasks, containers.store.all

@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
+import errno
 from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
 
 from agent.executor.task_storage import StoredRecords, TaskRecord
-from engine.adapters.database import DatabaseRecords, open_records
+from engine.adapters.database import DatabaseRecords, DatabaseTexts, open_records
 from engine.ports.records import RecordChange
-from skep.api.errors import Internal
+from skep.api.errors import Internal, NoSpaceLeft
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskStatus
+from skep.process.disk_probe import NO_SPACE_ERRNOS, DiskProbe
 
-_PROBE_BYTES = 1 << 20
+_PROCESS_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM})  # not the disk's fault
+_TEXTS = DatabaseTexts(
+    name="the node's task database",
+    recovery="restart the daemon. The managers then send the node's tasks again; its images, "
+    "volumes and containers stay",
+)
 
 
 class _Row(msgspec.Struct):
@@ -26,9 +31,13 @@ class _Row(msgspec.Struct):
 
 
 class TaskDatabase:
-    """Implements `TaskRecordStore`. The file is created on first use."""
+    """Implements `TaskRecordStore`. The file is created on first use.
 
-    def __init__(self, path: Path) -> None:
+    data_directories:  more directories to probe, which may be on other disks than the file.
+    """
+
+    def __init__(self, path: Path, data_directories: Sequence[Path] = ()) -> None:
+        self._probe = DiskProbe([*data_directories, path.parent])
         self._path = path
         self._database: DatabaseRecords | None = None
 
@@ -67,30 +76,30 @@ class TaskDatabase:
         changes += [RecordChange("cluster network", network_id, None) for network_id in network_ids]
         await database.apply(changes)
 
-    async def probe_disk(self) -> None:
-        """Check that the disk is writable by writing, syncing and deleting a 1 MiB file."""
-        await asyncio.to_thread(self._probe_disk)
+    @property
+    def probed_directory(self) -> str:
+        """The directory of the current or last probe."""
+        return str(self._probe.directory)
+
+    async def probe_disk(self, *, needs_space: bool) -> None:
+        """Make a synced write to each of the node's disks."""
+        try:
+            await self._probe.write(needs_space=needs_space)
+        except OSError as error:
+            if error.errno in _PROCESS_ERRNOS:
+                raise
+            if error.errno in NO_SPACE_ERRNOS:
+                raise NoSpaceLeft(f"cannot write to {self.probed_directory}") from error
+            raise Internal(str(error.strerror)) from error
 
     async def close(self) -> None:
         """Close the file, if it is open."""
+        await self._probe.close()
         if self._database is not None:
             database, self._database = self._database, None
             await database.close()
 
-    def _probe_disk(self) -> None:
-        probe = self._path.with_suffix(".trial")
-        try:
-            try:
-                with probe.open("wb") as file:
-                    file.write(bytes(_PROBE_BYTES))
-                    file.flush()
-                    os.fsync(file.fileno())
-            finally:
-                probe.unlink(missing_ok=True)
-        except OSError as error:
-            raise Internal(f"cannot write to {self._path.parent}: {error.strerror}") from error
-
     async def _open(self) -> DatabaseRecords:
         if self._database is None:
-            self._database = await open_records(self._path)
+            self._database = await open_records(self._path, texts=_TEXTS)
         return self._database

@@ -152,6 +152,11 @@ class TaskWorker:
         )
         return not self._has_caught_up
 
+    @property
+    def disk_monitor(self) -> DiskFailureMonitor:
+        """The monitor that probes the node's disks."""
+        return self._disk
+
     def list_running_tasks(self) -> list[RunningTask]:
         """Return the running tasks that have a container and are not being stopped."""
         return [

@@ -20,6 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import groupby
 from pathlib import Path
+from typing import NamedTuple
 
 import structlog
 from sqlalchemy import (
@@ -77,6 +78,20 @@ _UPSERT = _INSERT.on_conflict_do_update(
 )
 _DELETE = delete(RECORDS).where(
     RECORDS.c.kind == bindparam("kind"), RECORDS.c.key == bindparam("key")
+)
+
+
+class DatabaseTexts(NamedTuple):
+    """A database's name in errors, and the steps that follow the removal of a damaged file."""
+
+    name: str
+    recovery: str
+
+
+_ENGINE_TEXTS = DatabaseTexts(
+    name="the engine's database",
+    recovery="create an empty file in its place. The daemon then starts with its local volumes, "
+    "but without containers, images or networks",
 )
 
 
@@ -147,7 +162,9 @@ class DatabaseRecords:
         connection: Connection,
         executor: ThreadPoolExecutor,
         file_directories: Sequence[Path],
+        texts: DatabaseTexts,
     ) -> None:
+        self._texts = texts
         self._file_directories = file_directories
         self._synchronous = "NORMAL"
         self._path = path
@@ -210,7 +227,7 @@ class DatabaseRecords:
             with self._connection.begin():
                 return {row.key: row.document for row in self._connection.execute(query)}
         except SQLAlchemyError as error:
-            raise _translate_error(self._path, error) from error
+            raise _translate_error(self._path, self._texts, error) from error
 
     def _write(self, changes: Sequence[RecordChange]) -> None:
         """Commit the changes; if the disk is full, release the reserved space and retry."""
@@ -224,7 +241,7 @@ class DatabaseRecords:
                 log.warning("records.disk_full", path=str(self._path))
                 self._commit(changes)
         except SQLAlchemyError as error:
-            raise _translate_error(self._path, error) from error
+            raise _translate_error(self._path, self._texts, error) from error
         self._reserve.allocate()
 
     def _commit(self, changes: Sequence[RecordChange]) -> None:
@@ -247,7 +264,9 @@ class DatabaseRecords:
         self._connection.close()
 
 
-async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> DatabaseRecords:
+async def open_records(
+    path: Path, file_directories: Sequence[Path] = (), texts: DatabaseTexts = _ENGINE_TEXTS
+) -> DatabaseRecords:
     """Open the database; create or migrate it if necessary.
 
     `file_directories` contain the files that records refer to; `sync_files` flushes them.
@@ -257,14 +276,14 @@ async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> Dat
     """
     executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="records")
     try:
-        connection = await asyncio.get_running_loop().run_in_executor(executor, _open, path)
+        connection = await asyncio.get_running_loop().run_in_executor(executor, _open, path, texts)
     except BaseException:
         executor.shutdown(wait=False)
         raise
-    return DatabaseRecords(path, connection, executor, file_directories)
+    return DatabaseRecords(path, connection, executor, file_directories, texts)
 
 
-def _open(path: Path) -> Connection:
+def _open(path: Path, texts: DatabaseTexts) -> Connection:
     try:
         path.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
         path.touch(mode=0o600, exist_ok=True)
@@ -272,16 +291,16 @@ def _open(path: Path) -> Connection:
             connection = on_error.enter_context(open_database(path, "rw", _PRAGMAS))
             with connection.begin():
                 if corruption := find_corruption(connection):
-                    raise _corruption_error(path, corruption)
+                    raise _corruption_error(path, texts, corruption)
             migrate(connection, MIGRATIONS)
             on_error.pop_all()
     except NewerSchema as error:
         raise Internal(
-            f"the engine's database has version {error.version}, but this Skep supports up to "
+            f"{texts.name} has version {error.version}, but this Skep supports up to "
             f"version {len(MIGRATIONS)}: run the newer Skep that wrote it"
         ) from error
     except (SQLAlchemyError, OSError) as error:
-        raise _translate_error(path, error) from error
+        raise _translate_error(path, texts, error) from error
     return connection
 
 
@@ -300,19 +319,17 @@ def _is_disk_full(error: Exception) -> bool:
     )
 
 
-def _corruption_error(path: Path, detail: str) -> Internal:
-    msg = (
-        f"the engine's database {path} is damaged ({detail}). Nothing was changed: move it "
-        "and its -wal and -shm files away, and create an empty file in its place. The daemon then "
-        "starts with its local volumes, but without containers, images or networks"
+def _corruption_error(path: Path, texts: DatabaseTexts, detail: str) -> Internal:
+    return Internal(
+        f"{texts.name} {path} is damaged ({detail}). Nothing was changed: move it and its -wal and "
+        f"-shm files away, and {texts.recovery}"
     )
-    return Internal(msg)
 
 
-def _translate_error(path: Path, error: Exception) -> Internal:
+def _translate_error(path: Path, texts: DatabaseTexts, error: Exception) -> Internal:
     reason = describe_error(error)
     if "malformed" in reason or "not a database" in reason:
-        return _corruption_error(path, reason)
+        return _corruption_error(path, texts, reason)
     if _is_disk_full(error):
-        return Internal(f"no space left on device: the engine's database {path} cannot grow")
-    return Internal(f"the engine's database {path} failed: {reason}")
+        return Internal(f"no space left on device: {texts.name} {path} cannot grow")
+    return Internal(f"{texts.name} {path} failed: {reason}")

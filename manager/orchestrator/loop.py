@@ -58,7 +58,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.node_status import is_temporarily_down, is_up
+from manager.state.queries.node_status import has_disk_fault, is_temporarily_down, is_up
 from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
@@ -262,7 +262,8 @@ class OrchestrateLoop:
         service = view.service
         nodes = [(task, self._nodes.get(task.node_id)) for task in view.tasks]
         is_stranded = any(
-            is_temporarily_down(node) and task.desired_state <= TaskState.COMPLETE
+            (is_temporarily_down(node) or (node is not None and has_disk_fault(node)))
+            and task.desired_state <= TaskState.COMPLETE
             for task, node in nodes
         )
         self._node_dependent_ids.discard(service.id)
@@ -340,6 +341,7 @@ def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
     """Return whether a node change, such as reconnecting to a new leader, affects no tasks."""
     return (
         is_up(old) is is_up(new)
+        and has_disk_fault(old) is has_disk_fault(new)
         and old.is_serving is new.is_serving
         and old.spec == new.spec
         and is_moving_tasks(old) is is_moving_tasks(new)

@@ -29,7 +29,8 @@ async def store(request, tmp_path):
 
 
 async def test_new_store_is_empty_and_writable(store):
-    await store.probe_disk()
+    await store.probe_disk(needs_space=True)
+    await store.probe_disk(needs_space=False)
 
     assert await store.load() == StoredRecords()
 

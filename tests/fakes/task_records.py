@@ -13,6 +13,8 @@ from skep.api.types.cluster_networks import ClusterNetwork
 class FakeTaskRecords:
     """Implements `TaskRecordStore`. Writes wait for `may_write`, and raise `error` if set."""
 
+    probed_directory = "/data"
+
     def __init__(self) -> None:
         self.tasks: dict[str, TaskRecord] = {}
         self.networks: dict[str, ClusterNetwork] = {}
@@ -41,7 +43,7 @@ class FakeTaskRecords:
         for network_id in network_ids:
             self.networks.pop(network_id, None)
 
-    async def probe_disk(self) -> None:
+    async def probe_disk(self, *, needs_space: bool) -> None:
         """Fail as a write would."""
         if self.error is not None:
             raise self.error

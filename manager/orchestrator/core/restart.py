@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core.actions import SetWaitReason
 from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS, count_crashes
 from manager.orchestrator.core.defaults import RestartSettings, restart_policy
+from manager.orchestrator.core.disk_faults import is_abandoned, may_leave_faulty_disk
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.exclusive_jobs import is_open_attempt
 from manager.orchestrator.core.failover import (
@@ -222,6 +223,8 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     if not task.slot or not task.node_id:
         return False
     node = draft.nodes.get(task.node_id)
+    if may_leave_faulty_disk(draft, task) and draft.has_suitable_node:
+        return True
     if may_keep_tasks(node) or may_stay_during_drain(task, node):
         return False
     if may_serve_until_replaced(draft, task) and _is_being_replaced(draft, task):
@@ -334,7 +337,9 @@ def reschedule(
 def _must_wait(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
     if is_delayed(draft, task) or draft.find_replaced_task(task):
         return True
-    blockers = [other for other in slot if draft.is_blocking(other, task)]
+    blockers = [
+        other for other in slot if draft.is_blocking(other, task) and not is_abandoned(draft, other)
+    ]
     if not blockers:
         return False
     if not task.node_id or not all(is_up(draft.nodes.get(other.node_id)) for other in blockers):

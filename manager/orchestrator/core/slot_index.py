@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.canaries import has_finished_canary
 from manager.orchestrator.core.dirty import needs_update
+from manager.orchestrator.core.disk_faults import may_leave_faulty_disk
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key, task_order
 from manager.orchestrator.core.expiring_leases import has_expiring_lease
 from manager.orchestrator.core.global_ import meets_constraints
@@ -224,7 +225,7 @@ def _may_stay(draft: ServiceDraft, task: Task) -> bool:
     if not task.node_id:
         return True
     node = draft.nodes.get(task.node_id)
-    if node is None or not may_keep_tasks(node):
+    if node is None or not may_keep_tasks(node) or may_leave_faulty_disk(draft, task):
         return False
     return bool(task.slot) or meets_constraints(draft.service, node)
 

@@ -18,7 +18,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.stack import ImagePull, StackRevision
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import may_keep_tasks
+from manager.state.queries.node_status import has_disk_fault, may_keep_tasks
 from manager.state.queries.stacks import find_latest
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
@@ -119,8 +119,11 @@ def assess_pulls(
 
 
 def _is_awaited(view: View | Transaction, task: Task, revision_id: str) -> bool:
-    """Return whether a pull task belongs to this revision, and its node is not down or drained."""
-    return task.pull_for == revision_id and may_keep_tasks(view.nodes.get(task.node_id))
+    """Return whether a pull task belongs to this revision, and its node can still pull."""
+    node = view.nodes.get(task.node_id)
+    if node is not None and has_disk_fault(node) and task.status.State < TaskState.READY:
+        return False
+    return task.pull_for == revision_id and may_keep_tasks(node)
 
 
 def _with_task_names(pulls: Iterable[ImagePull]) -> Iterator[tuple[ImagePull, str]]:

@@ -163,6 +163,7 @@ FAULTS: dict[str, Fault] = SHORT_FAULTS | {
     "isolate": isolate,
     "one-way cut": cut_one_way,
     "delay": delay_packets,
+    "slow disk": partial(break_disk, DiskState.SLOW),
     "full disk": partial(break_disk, DiskState.FULL),
     "dead disk": partial(break_disk, DiskState.DEAD),
     "hung disk": partial(break_disk, DiskState.HUNG),

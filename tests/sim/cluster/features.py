@@ -102,7 +102,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
     )
     worker = TaskWorker(env)
     context.add(worker.log_publisher)
-    context.get(HealthMonitor).add_pending_source("the tasks", worker.has_unreported_tasks)
+    tasks.add_health_sources(context.get(HealthMonitor), worker)
     return tasks.build_hooks(worker)
 
 

@@ -15,7 +15,7 @@ from agent.executor.core.task_to_container import TemplateNodeInfo
 from agent.executor.interface import ExitStatus
 from agent.executor.task_storage import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
-from skep.api.errors import Internal, NoSuchImage, SkepError
+from skep.api.errors import Internal, NoSpaceLeft, NoSuchImage, SkepError
 from skep.api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig, PublishMode
@@ -390,8 +390,8 @@ async def test_failed_removal_is_retried(harness: WorkerHarness) -> None:
 
     harness.assign(complete=True)
 
-    for _ in range(2):
-        await step_until(lambda: len(harness.clock._sleepers) == 1)
+    for errors_left in (1, 0):
+        await step_until(lambda n=errors_left: len(harness.executor.remove_errors) == n)
         harness.clock.advance(2)
     await step_until(lambda: harness.executor.removed == [NAME])
 
@@ -715,7 +715,7 @@ async def test_full_disk_rejects_new_task_and_pauses_node() -> None:
     async with harness.running():
         harness.assign(TASK)
         await harness.reported(TaskState.RUNNING)
-        harness.records.error = Internal("no space left on device: /data")
+        harness.records.error = NoSpaceLeft("/data")
 
         harness.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN), replace(TASK, ID="new"))
 
