@@ -86,6 +86,11 @@ class AbsentNodes:
         absence = self._absences.get(node_id)
         return absence is not None and bool(absence.is_reachable)
 
+    def may_serve(self, node_id: str, grace_period_s: float) -> bool:
+        """Return whether a node is probed, and has not been unreachable for `grace_period_s`."""
+        absence = self._absences.get(node_id)
+        return absence is not None and absence.may_serve(self._now_s(), grace_period_s)
+
     def list_unreachable(self) -> list[str]:
         """Return the nodes that have been unreachable long enough to stop receiving traffic."""
         now_s = self._now_s()

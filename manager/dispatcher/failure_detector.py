@@ -111,7 +111,10 @@ class FailureDetector:
             now_s = self.now_s()
             self.table.suspect(self._unreachable_managers(), now_s)
             expired = self.table.expire(
-                now_s, is_behind=self._meter.is_behind, is_congested=self._meter.is_congested
+                now_s,
+                is_behind=self._meter.is_behind,
+                is_congested=self._meter.is_congested,
+                may_serve=lambda id_: self._absent.may_serve(id_, self.table.grace_period_s),
             )
             await self._evict(expired)
             self._absent.start_probes(self._list_nodes_to_probe(), group)

@@ -43,6 +43,7 @@ class AbsenceEvidence:
         self._has_host_answered = False
         self._suspected_since_s = since_s
         self._silent_since_s = since_s
+        self._confirmed_s = float("-inf")
 
     def record(self, now_s: float, *, is_host_up: bool, is_reachable: bool) -> None:
         """Record the result of a probe."""
@@ -50,9 +51,15 @@ class AbsenceEvidence:
         self.is_reachable = is_reachable
         if is_host_up:
             self._silent_since_s = now_s
+        if is_host_up and is_reachable:
+            self._confirmed_s = now_s
         # Peer reports lag, so a lack of reports resets the timer only if the host has answered.
         if is_reachable and self._has_host_answered:
             self._suspected_since_s = now_s
+
+    def may_serve(self, now_s: float, grace_period_s: float) -> bool:
+        """Return whether the tasks may be reachable, tolerating an outage of `grace_period_s`."""
+        return self.is_reachable is not False or now_s < self._confirmed_s + grace_period_s
 
     def is_confirmed_by_peers(self, now_s: float) -> bool:
         """Return whether peers still reach a silent host, so that its firewall drops the probes."""

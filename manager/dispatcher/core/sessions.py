@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from itertools import takewhile
 
 # Number of consecutive missed heartbeats after which a node counts as down.
@@ -29,6 +29,9 @@ MASS_REGISTRATION_TIMEOUTS = 2
 # Number of heartbeat timeouts after which a node expires despite congestion. The extension is
 # bounded, because anyone who can reach the manager's port could sustain the congestion.
 CONGESTED_TIMEOUTS = 10
+# The time that a node with reachable tasks gets for an announced restart. It exceeds the time-outs
+# of the systemd unit for a stop and a start.
+RESTART_TIMEOUT_S = 300.0
 
 
 def compute_grace_period_s(period_s: float) -> float:
@@ -51,7 +54,8 @@ class SessionTable:
     The grace period does not apply if the node is *paused* (its agent has announced a restart), if
     many connections broke at once, or if this manager is lagging, which makes agents time out.
     If many heartbeats are overdue on open connections, this manager is too slow to process them,
-    so they are treated as received.
+    so they are treated as received. While a paused node's tasks are reachable, it outlasts the
+    heartbeat timeout, up to `RESTART_TIMEOUT_S` from its announcement or from the leader change.
 
     After a leader change, nodes are *awaited*: they have no session, and must register within the
     heartbeat timeout. An awaited node is *suspected* if it is a manager whose Raft member is also
@@ -78,7 +82,7 @@ class SessionTable:
         self._detected_immediately: set[str] = set()
         # Like `_disconnected_since`, but includes paused nodes, and is never reset.
         self._absent_since: dict[str, float] = {}
-        self._paused: set[str] = set()
+        self._paused_since: dict[str, float] = {}
         self._awaited_since: dict[str, float] = {}
         self._last_registration_s = self._last_congestion_s = float("-inf")
         self._deferred_until: dict[str, float] = {}
@@ -117,7 +121,7 @@ class SessionTable:
         self._absent_since[node_id] = now_s
         if self.period_s >= _MIN_PERIOD_FOR_GRACE_S:
             self._restart_timeout(node_id, now_s)
-        if node_id not in self._paused:
+        if node_id not in self._paused_since:
             self._disconnected_since[node_id] = now_s
 
     @property
@@ -143,7 +147,7 @@ class SessionTable:
         """Record that an agent is restarting; return False if the session is not current."""
         if not self.heartbeat(node_id, session_id, now_s):
             return False
-        self._paused.add(node_id)
+        self._paused_since[node_id] = now_s
         return True
 
     def mark_host_alive(self, node_id: str) -> None:
@@ -160,7 +164,7 @@ class SessionTable:
         for times in (self._last_heartbeat, self._awaited_since, self._deferred_until):
             times.pop(node_id, None)
         self._forget_absence(node_id)
-        self._paused.discard(node_id)
+        self._paused_since.pop(node_id, None)
         return self._session_ids.pop(node_id, None) is not None
 
     def wait_for(self, node_id: str, now_s: float, *, is_paused: bool = False) -> None:
@@ -169,7 +173,7 @@ class SessionTable:
             return
         self._awaited_since.setdefault(node_id, now_s)
         if is_paused:
-            self._paused.add(node_id)
+            self._paused_since[node_id] = now_s
 
     def suspect(self, node_ids: Collection[str], now_s: float) -> None:
         """Mark these awaited nodes as probably dead, and clear the mark on the other nodes."""
@@ -178,7 +182,7 @@ class SessionTable:
                 self._forget_absence(node_id)
         for node_id in self._awaited_since.keys() & node_ids:
             self._absent_since.setdefault(node_id, now_s)
-            if node_id not in self._paused:
+            if node_id not in self._paused_since:
                 self._disconnected_since[node_id] = self._awaited_since[node_id]
                 self._detected_immediately.add(node_id)
 
@@ -194,9 +198,17 @@ class SessionTable:
         self.period_s = period_s
 
     def expire(
-        self, now_s: float, *, is_behind: bool = False, is_congested: bool = False
+        self,
+        now_s: float,
+        *,
+        is_behind: bool = False,
+        is_congested: bool = False,
+        may_serve: Callable[[str], bool] = lambda _node_id: False,
     ) -> list[str]:
-        """Delete the sessions whose deadline has passed, and return their nodes."""
+        """Delete the sessions whose deadline has passed, and return their nodes.
+
+        may_serve:  returns whether a node's tasks may still be reachable.
+        """
         if is_congested:
             self._last_congestion_s = now_s
         was_congested = now_s < self._last_congestion_s + self._timeout_s
@@ -215,6 +227,7 @@ class SessionTable:
             node_id
             for node_id in dict.fromkeys(overdue)
             if self._deferred_until.get(node_id, now_s) <= now_s
+            and not (self._is_restarting(node_id, now_s) and may_serve(node_id))
         ]
         for node_id in expired:
             self.remove(node_id)
@@ -230,6 +243,10 @@ class SessionTable:
         return min(
             [*timeouts_s, *map(self._get_grace_end_s, self._disconnected_since)], default=None
         )
+
+    def _is_restarting(self, node_id: str, now_s: float) -> bool:
+        since_s = self._paused_since.get(node_id)
+        return since_s is not None and now_s < since_s + RESTART_TIMEOUT_S
 
     def _get_grace_end_s(self, node_id: str) -> float:
         extra_s = _DETECTION_DELAY_S if node_id in self._detected_immediately else 0
@@ -259,7 +276,7 @@ class SessionTable:
         connected = [
             node_id
             for node_id in overdue
-            if node_id not in self._disconnected_since and node_id not in self._paused
+            if node_id not in self._disconnected_since and node_id not in self._paused_since
         ]
         if self.is_mass_failure(connected):
             for node_id in connected:

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.orchestrator.claims.core.consumers import has_claims
+from manager.inventory.core.mounts import list_task_mounts
+from manager.orchestrator.claims.core.consumers import has_claims, is_volume_protected
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
@@ -30,6 +31,7 @@ from manager.state.queries.node_status import (
 )
 from manager.state.queries.targets import is_target
 from skep.api.behavior_changes import ABSENT_DAEMON_UPDATES
+from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability
 
 
@@ -125,6 +127,16 @@ def _is_pinned(view: View | Transaction, task: Task) -> bool:
     service = view.services.get(task.service_id)
     if service is not None and (is_stateful(service.spec) or has_claims(view, service)):
         return True
-    if list_cluster_mounts(task.spec):
+    if list_cluster_mounts(task.spec) or (service and _writes_exposed_volume(view, service, task)):
         return True
     return not any(fits_any(task, {node.id: node}) for node in view.nodes.scan())
+
+
+def _writes_exposed_volume(view: View | Transaction, service: Service, task: Task) -> bool:
+    """Return whether a task's replacement waits for its node: data_loss/core/absent_nodes.py."""
+    return any(
+        mount.is_writable
+        and mount.storage is VolumeStorage.LOCAL
+        and not is_volume_protected(view, service, mount.name, task.slot)
+        for mount in list_task_mounts(task)
+    )

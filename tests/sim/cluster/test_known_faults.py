@@ -4,11 +4,10 @@ import asyncio
 
 import pytest
 
-from tests.sim.cluster import faults
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.oracle import Rule
-from tests.sim.cluster.shop import CACHE, WEB
+from tests.sim.cluster.shop import WEB
 from tests.sim.cluster.world import Violation
 
 
@@ -36,15 +35,6 @@ async def test_status_is_not_clean_after_a_power_cut_that_only_the_manager_survi
     watcher = asyncio.create_task(oracle.watch_status())
     await asyncio.sleep(60)
     watcher.cancel()
-
-
-@breaks(Rule.RESTART_KEEPS_DATA)
-@simulated(managers=1, workers=2)
-async def test_slow_restart_of_a_daemon_keeps_a_service_with_its_volume(cluster):
-    await install_on_workers(cluster, Rule.RESTART_KEEPS_DATA)
-    ((machine, _),) = cluster.list_running(CACHE)
-
-    await faults.restart_daemon(cluster, machine, 30)
 
 
 @breaks(Rule.ANY_CLOCK)
