@@ -729,6 +729,22 @@ HOST_PORT_DRAINS: Final = _corrected_in_0_5(
     "gets its stop signal at once",
     "gets it after its stop delay, and once its pending connections are accepted",
 )
+EXCLUSIVE_JOBS: Final = _corrected_in_0_5(
+    "a migration, a scheduled job or a run of `skep run JOB` whose node is down",
+    "starts again elsewhere, although it may still run",
+    "waits for the node's return or removal, and fails its deploy or command if the node does not "
+    "answer",
+)
+PLANNED_RESTARTS: Final = _corrected_in_0_5(
+    "a node whose daemon was stopped, while its containers keep running",
+    "is `Down` after 15 s",
+    "is `Down` after five minutes, or once it stops answering",
+)
+VOLUMES_OF_ABSENT_DAEMONS: Final = _corrected_in_0_5(
+    "a task that writes to a named volume without a home, while its node answers without a daemon",
+    "is replaced on another node, with an empty volume",
+    "stays until the node reconnects, stops answering or is drained",
+)
 EQUAL_REVISIONS: Final = _corrected_in_0_5(
     "a stack's rollback, if the previous revision equals the current one",
     "changes nothing, and exits with 0",

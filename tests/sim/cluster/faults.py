@@ -23,9 +23,11 @@ async def kill_daemon(_cluster: Cluster, machine: Machine, duration_s: float) ->
     machine.start_daemon()
 
 
-async def restart_daemon(_cluster: Cluster, machine: Machine, duration_s: float) -> None:
+async def restart_daemon(cluster: Cluster, machine: Machine, duration_s: float) -> None:
     """Stop the daemon in order, as a package's upgrade does."""
     process = machine.daemon.process
+    if process.is_alive:
+        machine.restart_began_s = cluster.world.scheduler.now_s
     machine.daemon.terminate()
     machine.is_restarting = await wait_until(lambda: not process.is_alive, _STOP_TIMEOUT_S)
     process.kill()
@@ -87,6 +89,8 @@ async def cut_links(
     cuts = [(source.address, destination.address) for source, destination in pairs]
     cluster.world.trace.add("fault", "drops packets", str(pairs))
     cluster.world.network.cuts += cuts
+    for machine in (machine for pair in pairs for machine in pair):
+        machine.outage_end_s = max(machine.outage_end_s, cluster.world.scheduler.now_s + duration_s)
     await asyncio.sleep(duration_s)
     for cut in cuts:
         cluster.world.network.cuts.remove(cut)

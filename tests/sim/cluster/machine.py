@@ -31,6 +31,7 @@ class Machine:
     """Starts with a daemon that is in no swarm. It also implements `ManagerLauncher`.
 
     is_restarting:     the daemon has stopped in order, and will return.
+    outage_end_s:      the end of the last cut of one of its links, which may be in the future.
     missing_releases:  a manager that starts now refuses the calls that these releases have added.
     """
 
@@ -42,6 +43,7 @@ class Machine:
         self.exec_root: Path = world.directory / name / "run"
         self.clock_offset_s = 0.0
         self.is_restarting = False
+        self.restart_began_s = self.outage_end_s = float("-inf")
         self.missing_releases: tuple[str, ...] = ()
         self.network = HostNetwork(world.network, address)
         self.disk = Disk(self.random)

@@ -37,9 +37,7 @@ class Rule(StrEnum):
     ANY_CLOCK = "it also converges after a jump of a manager's clock"
 
 
-KNOWN_FAULTS = frozenset(
-    {Rule.RESTART_KEEPS_DATA, Rule.ONE_MIGRATION, Rule.STATUS_IS_TRUE, Rule.ANY_CLOCK}
-)
+KNOWN_FAULTS = frozenset({Rule.STATUS_IS_TRUE, Rule.ANY_CLOCK})
 """The rules that Skep still breaks. A run only notes that, unless it is asked to check them."""
 KNOWN_FAULT = "known fault"
 DEFAULT_RULES = frozenset(Rule) - KNOWN_FAULTS
@@ -128,10 +126,17 @@ class Oracle:
             if container.service == DATABASE:
                 self.report(Rule.DATA_STAYS, details)
             elif (
-                container.service == CACHE and last_machine.is_restarting and last_writer.is_running
+                container.service == CACHE
+                and last_writer.is_running
+                and self._only_restarts(last_machine)
             ):
                 self.report(Rule.RESTART_KEEPS_DATA, details)
         self._last_writers[volume] = machine, container
+
+    def _only_restarts(self, machine: Machine) -> bool:
+        """Return whether a machine's daemon restarts, and no drain or outage moves its tasks."""
+        is_reachable = machine.outage_end_s < machine.restart_began_s - _NOTICE_S
+        return machine.is_restarting and is_reachable and machine not in self.drained
 
     def _check_not_a_target(self, container: Container) -> None:
         if container.service == WEB:

@@ -176,6 +176,8 @@ async def test_schedule_goes_on_once_the_lost_node_of_its_run_is_removed(cluster
     cluster["w1"].power_off()
     await asyncio.sleep(40)
     assert cluster.list_running(MIGRATION) == []
+    problems = (await cluster.read_overview()).Problems
+    assert [finding.Reason for finding in problems if finding.Name == MIGRATION] == ["job-unknown"]
 
     await cluster.request("DELETE", "/nodes/w1")
 

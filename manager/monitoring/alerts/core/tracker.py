@@ -28,7 +28,7 @@ _FAMILIES: Final = {
     "service": (
         *("crash-loop", "exited", "unhealthy", "image", "rejected", "no-node", "volume"),
         *("node-down", "node-disconnected", "slow-start", "start-delayed", "job-failed"),
-        *("out-of-memory", "restarts"),
+        *("job-unknown", "out-of-memory", "restarts"),
     ),
     "node": ("node-down", "node-disconnected", "node-silent"),
     "cluster": ("manager-unreachable", "quorum-at-risk", "backup-failed", "backup-late"),

@@ -12,7 +12,8 @@ from manager.monitoring.overview.core.recent_changes import WINDOW_NS
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.draft import get_slot_key
-from manager.reporting.finding import format_span
+from manager.orchestrator.core.exclusive_jobs import explain_unknown_outcome
+from manager.reporting.finding import format_span, suggest_ps_command
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -63,6 +64,13 @@ def find_failed_runs(view: View, service: Service) -> FailedRuns | None:
     if not failures:
         return None
     return FailedRuns(max(failures, key=lambda task: task.ended_ns), started_ns, window_ns)
+
+
+def report_unknown_outcome(reporter: ServiceReporter, task: Task) -> Finding:
+    """Report an attempt whose node is down or gone."""
+    message = explain_unknown_outcome(reporter.view, task)
+    command = suggest_ps_command(reporter.service.spec)
+    return reporter.report(Level.ERROR, "job-unknown", message, command, node_id=task.node_id)
 
 
 def check_scheduled_job(reporter: ServiceReporter) -> Iterator[Finding]:

@@ -16,6 +16,7 @@ from manager.monitoring.overview.core.jobs import (
     check_overdue_run,
     check_scheduled_job,
     find_failed_runs,
+    report_unknown_outcome,
 )
 from manager.monitoring.overview.core.recent_changes import WINDOW_NS, get_loss_ns
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
@@ -33,6 +34,7 @@ from manager.orchestrator.core.crash_loops import (
     count_crashes,
 )
 from manager.orchestrator.core.dependencies import find_wait
+from manager.orchestrator.core.exclusive_jobs import find_unreported_attempt
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.orchestrator.core.updater import is_updating
@@ -69,6 +71,9 @@ def check_tasks(
     slot_counts:  counts from the task index, if available, used to skip *steady* (healthy) slots.
     """
     service = reporter.service
+    if (attempt := find_unreported_attempt(reporter.view, service)) is not None:
+        yield report_unknown_outcome(reporter, attempt)
+        return
     is_steady = slot_counts is not None and slot_counts.steady_count >= get_replicas(service.spec)
     are_slots_filled = is_steady or summaries.get("is_complete", service)
     findings = [] if are_slots_filled else [*_check_slots(reporter, summaries, slot_counts)]
