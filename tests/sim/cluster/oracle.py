@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from enum import StrEnum
 
-from skep.api.types.overview import FindingLevel, Overview
-from tests.sim.cluster.cluster import ApiError, Cluster
+from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.shop import CACHE, DATABASE, MIGRATION, PORT, WEB
 
-_STATUS_INTERVAL_S = 2.0
 # A leader notices a lost node within three heartbeats of 5 s, and their jitter.
 _NOTICE_S = 20.0
 
@@ -26,7 +23,8 @@ class Rule(StrEnum):
     DATABASE_STAYS = "only a drain of its node stops a database"
     RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
     ONE_MIGRATION = "one migration runs at a time"
-    STATUS_IS_TRUE = "status has an error, or names each service that does not run"
+    STATUS_IS_TRUE = "status has a problem once the application has been broken for 10 s"
+    STATUS_RECOVERS = "status has no present problem 30 s after the last fault"
     NO_LOST_REQUEST = "without faults, no request is lost"
     CONTAINERS_STAY = "a short fault of the control plane stops no container"
     PROCESSES_STAY = "a daemon or a manager fails only with its disk"
@@ -37,7 +35,7 @@ class Rule(StrEnum):
     ANY_CLOCK = "it also converges after a jump of a manager's clock"
 
 
-KNOWN_FAULTS = frozenset({Rule.STATUS_IS_TRUE, Rule.ANY_CLOCK})
+KNOWN_FAULTS = frozenset({Rule.ANY_CLOCK})
 """The rules that Skep still breaks. A run only notes that, unless it is asked to check them."""
 KNOWN_FAULT = "known fault"
 DEFAULT_RULES = frozenset(Rule) - KNOWN_FAULTS
@@ -56,7 +54,6 @@ class Oracle:
         self._rules = rules
         self._suspended = set(_TEMPORARY_RULES)
         self._last_writers: dict[str, tuple[Machine, Container]] = {}
-        self._stopped_since_s: dict[str, float] = {}
         for machine in cluster.machines:
             machine.on_container_change = self._on_container_change
             machine.on_failure = self._on_failure
@@ -77,27 +74,6 @@ class Oracle:
         elif rule in KNOWN_FAULTS:
             self._cluster.world.trace.add("oracle", KNOWN_FAULT, rule.name)
 
-    async def watch_status(self) -> None:
-        """Ask for the status whenever a service has had no container for a while."""
-        while True:
-            await asyncio.sleep(_STATUS_INTERVAL_S)
-            if self._list_stopped_services():
-                with suppress(ApiError):
-                    overview = await self._cluster.read_overview()
-                    self._check_status(overview)
-
-    def _check_status(self, overview: Overview) -> None:
-        findings = (*overview.Problems, *overview.Changes)
-        if overview.IsStale or any(finding.Level is FindingLevel.ERROR for finding in findings):
-            return
-        for service in self._list_stopped_services():
-            if not any(finding.Name == service for finding in findings):
-                self.report(Rule.STATUS_IS_TRUE, f"no container of {service} runs")
-
-    def _list_stopped_services(self) -> list[str]:
-        noticed_s = self._cluster.world.scheduler.now_s - _NOTICE_S
-        return [name for name, since_s in self._stopped_since_s.items() if since_s < noticed_s]
-
     def _on_failure(self, machine: Machine, failure: str) -> None:
         if machine.disk.last_fault_s < self._cluster.world.scheduler.now_s - _NOTICE_S:
             self.report(Rule.PROCESSES_STAY, f"a process of {machine} has exited: {failure}")
@@ -105,14 +81,11 @@ class Oracle:
     def _on_container_change(self, machine: Machine, container: Container) -> None:
         service, running = container.service, self._cluster.list_running(container.service)
         if not container.is_running:
-            if not running and service != MIGRATION:
-                self._stopped_since_s[service] = self._cluster.world.scheduler.now_s
             self.report(Rule.CONTAINERS_STAY, f"{container} has ended")
             self._check_not_a_target(container)
             if service == DATABASE and container.was_stopped and machine not in self.drained:
                 self.report(Rule.DATABASE_STAYS, f"{container} was stopped")
             return
-        self._stopped_since_s.pop(service, None)
         if len(running) > 1 and service in (DATABASE, MIGRATION):
             rule = Rule.ONE_WRITER if service == DATABASE else Rule.ONE_MIGRATION
             self.report(rule, f"these containers run: {running}")

@@ -14,9 +14,10 @@ from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS, jump_clock
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
 from tests.sim.cluster.shop import DATABASE, MIGRATION, Shop
+from tests.sim.cluster.status import check_recovery, watch_status
 from tests.sim.cluster.world import World
 
-DURATION_S = 120.0
+DURATION_S = 150.0
 # At Raft's default pace, its heartbeats take half of the CPU time. So only some seeds keep it.
 _SLOW_RAFT = {"ElectionTick": 25, "HeartbeatTick": 5}
 # With a short log, a manager that was away or is new gets a snapshot.
@@ -24,8 +25,6 @@ _SHORT_LOG = {"SnapshotInterval": 100, "LogEntriesForSlowFollowers": 10}
 _DEFAULT_RAFT_SHARE = 0.1
 _FAULT_DURATIONS_S = (0.5, 3, 10, 25, 60)
 _SHORT_FAULT_S = 3.0
-# Longer than the managers wait for a silent node.
-_OBSERVATION_S = 30.0
 
 
 class Schedule:
@@ -50,13 +49,14 @@ class Schedule:
         self._oracle = Oracle(self._cluster, rules)
         self._faults = FAULTS | ({"clock jump": jump_clock} if Rule.ANY_CLOCK in rules else {})
         self._drained: list[Machine] = []
+        self._has_broken_release = False
 
     async def run(self) -> None:
         pace = {} if self._random.random() < _DEFAULT_RAFT_SHARE else _SLOW_RAFT
         await self._cluster.start({"Raft": pace | self._random.choice(({}, _SHORT_LOG))})
         await self._shop.install()
         await self._wait_converged()
-        await wait_first(self._run_episodes(), self._oracle.watch_status())
+        await wait_first(self._run_episodes(), watch_status(self._cluster, self._oracle))
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()
@@ -76,7 +76,7 @@ class Schedule:
         self._trace.add("schedule", "a short fault")
         with self._oracle.expect(Rule.CONTAINERS_STAY):
             await self._strike(self._random.choice([*SHORT_FAULTS]), _SHORT_FAULT_S)
-            await asyncio.sleep(_OBSERVATION_S)
+            await check_recovery(self._cluster, self._oracle)
             await self._wait_converged()
 
     async def _survive_many_faults(self) -> None:
@@ -94,6 +94,10 @@ class Schedule:
                 await asyncio.sleep(random.expovariate(1 / random.choice((0.05, 2, 8))))
         while self._drained:
             await self._repeat_until_done(self._drained.pop(), Availability="active")
+        await check_recovery(
+            self._cluster, self._oracle, has_broken_release=self._has_broken_release
+        )
+        self._has_broken_release = False
         await self._wait_converged()
 
     async def _strike(self, kind: str, duration_s: float) -> None:
@@ -110,7 +114,7 @@ class Schedule:
         random, shop = self._random, self._shop
         commands = (
             lambda: shop.deploy(replicas=random.randint(1, 5), migration_s=random.choice((1, 60))),
-            lambda: shop.deploy(random.choice((CRASHING, MISSING))),
+            self._deploy_broken_release,
             shop.roll_back,
             shop.rotate_secret,
             self._drain,
@@ -122,6 +126,10 @@ class Schedule:
             await random.choices(commands, weights=(5, 2, 1, 2, 2, 2, 1, 1))[0]()
         except ApiError as error:
             self._trace.add("user", "is refused", str(error))
+
+    async def _deploy_broken_release(self) -> None:
+        self._has_broken_release = True
+        await self._shop.deploy(self._random.choice((CRASHING, MISSING)))
 
     async def _drain(self) -> None:
         self._drained.append(machine := self._random.choice(self._cluster.machines))

@@ -7,7 +7,6 @@ import pytest
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.oracle import Rule
-from tests.sim.cluster.shop import WEB
 from tests.sim.cluster.world import Violation
 
 
@@ -19,22 +18,6 @@ async def install_on_workers(cluster, rule):
     """Install the application under one rule, and keep all its replicas off the manager."""
     await cluster.update_node(cluster["m1"], Availability="pause")
     return await install_shop(cluster, {rule})
-
-
-@breaks(Rule.STATUS_IS_TRUE)
-@simulated(managers=1, workers=1)
-async def test_status_is_not_clean_after_a_power_cut_that_only_the_manager_survives(cluster):
-    _, oracle = await install_on_workers(cluster, Rule.STATUS_IS_TRUE)
-    assert {machine.name for machine, _ in cluster.list_running(WEB)} == {"w1"}
-    for machine in cluster.machines:
-        machine.power_off()
-    await asyncio.sleep(30)
-
-    cluster["m1"].power_on()
-
-    watcher = asyncio.create_task(oracle.watch_status())
-    await asyncio.sleep(60)
-    watcher.cancel()
 
 
 @breaks(Rule.ANY_CLOCK)

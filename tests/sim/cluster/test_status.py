@@ -1,0 +1,71 @@
+"""`skep status` rests on fresh evidence."""
+
+import asyncio
+
+import pytest
+
+from skep.client.output.overview import format_overview
+from skep.process.tasks import wait_first
+from tests.sim.cluster.harness import install_shop, simulated
+from tests.sim.cluster.shop import DATABASE
+from tests.sim.cluster.status import check_recovery, watch_status
+
+LONG_HEARTBEAT = {"Dispatcher": {"HeartbeatPeriod": 30 * 10**9}}
+
+
+@pytest.mark.parametrize("returning", [("m1",), ("m1", "w1")])
+@simulated(managers=1, workers=1, spec=LONG_HEARTBEAT)
+async def test_status_is_not_clean_after_a_power_cut_until_the_tasks_run(cluster, returning):
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    _, oracle = await install_shop(cluster)
+
+    async def cut_power():
+        for machine in cluster.machines:
+            machine.power_off()
+        await asyncio.sleep(30)
+        for name in returning:
+            cluster[name].power_on()
+        await asyncio.sleep(40)
+
+    await wait_first(watch_status(cluster, oracle), cut_power())
+
+    assert bool((await cluster.read_overview()).Problems) == ("w1" not in returning)
+
+
+@simulated(managers=1, workers=1, spec=LONG_HEARTBEAT)
+async def test_frozen_daemon_is_unknown_long_before_its_heartbeat_is_missed(cluster):
+    _, oracle = await install_shop(cluster)
+    await asyncio.sleep(20)
+    checks = (await cluster.read_overview()).Checks
+    assert {(check.State, check.AgeSeconds < 15) for check in checks} == {("passed", True)}
+
+    cluster["w1"].daemon.process.freeze()
+    await asyncio.sleep(9)
+
+    overview = await cluster.read_overview()
+    assert await cluster.read_node_state(cluster["w1"]) == "ready"
+    assert {(f.Reason, f.IsUnknown) for f in overview.Problems} == {
+        ("node-silent", True),
+        ("tasks-unknown", True),
+    }
+    states = {check.Name: check.State for check in overview.Checks}
+    assert (states["services"], states["the quorum"]) == ("unknown", "passed")
+    cluster["w1"].daemon.process.thaw()
+    await check_recovery(cluster, oracle)
+
+
+@simulated(managers=3)
+async def test_lost_node_is_one_entry_that_begins_with_its_harm(cluster):
+    await install_shop(cluster)
+    await cluster.request("DELETE", "/services/cache")
+    ((home, _),) = cluster.list_running(DATABASE)
+
+    home.power_off()
+
+    for _ in range(4):
+        await asyncio.sleep(7)
+        lines = [*format_overview(await cluster.read_overview(), has_details=True)]
+        wrong = lines[lines.index("Wrong:") + 1 :]
+        entries = [line.split()[1] for line in wrong[: wrong.index("")] if line[2] != " "]
+        assert entries == [f"node/{home}:"], lines
+    assert wrong[2].split()[:2] == ["-", f"service/{DATABASE}:"]
