@@ -21,6 +21,7 @@ from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.startup.bootstrap import BootstrapResult
 from manager.startup.options import ManagerOptions
+from manager.state.cluster_clock import ClusterClock
 from manager.state.core.entry import EntryLimits
 from manager.state.directory import OpenedRaftLog, StateDirectory
 from manager.state.replicated_store import ReplicatedStore
@@ -57,8 +58,8 @@ class ManagerCore:
 
     @property
     def clock(self) -> Clock:
-        """The manager's clock."""
-        return self.adapters.clock
+        """The manager's clock, which shows the cluster time."""
+        return self.store.clock
 
 
 def create_core(
@@ -77,7 +78,7 @@ def create_core(
 
     node_id, raft_log, clock = bootstrapped.identity.node_id, bootstrapped.log, adapters.clock
     store = ReplicatedStore(
-        clock.now_ns,
+        ClusterClock(clock.now_ns, clock.now_s, clock.sleep),
         EntryLimits(max_fill_s=0.01, max_change_s=0.02),
         wakeups=BurstCoalescer(_WATCH_DELAY_S),
     )
@@ -98,7 +99,12 @@ def create_core(
         raft_log, storage, store, options, open_channel, adapters
     )
     status = RaftStatusView(
-        node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else "", load.meter
+        node_id,
+        consensus,
+        client,
+        lambda: auto_unlock.error if auto_unlock else "",
+        load.meter,
+        store.clock,
     )
     return ManagerCore(
         options=options,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from datetime import datetime
 from functools import partial
 
 from fastapi import FastAPI
@@ -19,6 +20,8 @@ from manager.autoscale.loop import AutoscaleLoop
 from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.issuer import Issuer
 from manager.ca.local_issuer import LocalIssuer
+from manager.clock import epoch_file
+from manager.clock.keeper import TimeKeeper
 from manager.data.operations.loop import OperationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.features import AllFeaturesEnv, start_term
@@ -56,6 +59,7 @@ from manager.server.unlock_key_client import announce_unlock_key
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
+from manager.state.cluster_clock import ClusterClock
 from manager.state.directory import HISTORY_DIRECTORY, StateDirectory
 from manager.state.objects.node import Node
 from manager.swarm.backup_file import AesGcmBackupCodec
@@ -151,10 +155,16 @@ async def open_manager(
     try:
         credentials = await state.credentials()
         core = create_core(state, options, bootstrapped, credentials, adapters, auto_unlock)
+        issuer = LocalIssuer(partial(_read_signing_time, core.store.clock))
         return _wire(core, state, bootstrapped, issuer, access, auto_unlock)
     except BaseException:
         await bootstrapped.log.storage.close()
         raise
+
+
+def _read_signing_time(clock: ClusterClock) -> datetime:
+    clock.check_may_sign()
+    return read_datetime(clock)
 
 
 def _wire(
@@ -197,7 +207,7 @@ def _wire(
         options=options,
         state=state,
         bootstrap=bootstrapped,
-        clock=core.clock,
+        clock=core.adapters.clock,
         supervisor=core.supervisor,
         load=core.load,
         storage=core.storage,
@@ -220,7 +230,13 @@ def _wire(
         ),
         start_term=partial(start_term, features),
         keep_history=_create_history_loop(core, state).run,
+        time_keeper=_create_time_keeper(core),
     )
+
+
+def _create_time_keeper(core: ManagerCore) -> TimeKeeper:
+    file = epoch_file.EpochFile(core.options.socket.with_name(epoch_file.FILE_NAME), core.node_id)
+    return TimeKeeper(core.node_id, core.store, core.consensus, core.status, file)
 
 
 def _create_history_loop(core: ManagerCore, state: StateDirectory) -> HistoryLoop:

@@ -25,7 +25,7 @@ from skep.api.types.node_health import NodeProblem
 from skep.pki.certificates import compute_renewal_time, load_certificate, new_csr
 from skep.pki.keys import key_to_pem, new_key
 from skep.process.backoff import Backoff, RandomSource
-from skep.process.clock import Clock
+from skep.process.clock import Clock, read_datetime
 from skep.process.notifier import Notifier
 from skep.process.tasks import finish_in_thread, wait_first
 from skep.process.times import SECOND_NS
@@ -168,7 +168,12 @@ class ApiPort:
             identity is None
             or identity.signed.revision != order.revision
             or identity.renew_at_s <= self._env.clock.now_ns() / SECOND_NS
+            or self._is_postdated(identity)
         )
+
+    def _is_postdated(self, identity: ServerIdentity) -> bool:
+        certificate = load_certificate(identity.signed.certificate.encode())
+        return certificate.not_valid_before_utc > read_datetime(self._env.clock)
 
     async def _renew(self, link: Link) -> Never:
         attempts = 0

@@ -29,6 +29,7 @@ def build_hooks(health: HealthMonitor, clock: Clock) -> Hooks:
     def fill_heartbeat(request: HeartbeatRequest) -> None:
         nonlocal sent_ns
         sent_ns = clock.now_ns()
+        request.time_ms = sent_ns // 1_000_000
         request.repeats_health_reports = True
 
     def compare_clocks(response: HeartbeatResponse) -> None:

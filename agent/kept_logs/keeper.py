@@ -24,7 +24,7 @@ from engine.containers.record import ContainerRecord
 from engine.logs.core.log_options import is_readable
 from engine.settings import LiveSettings
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.process.clock import Clock
+from skep.process.clock import SETTLE_S, Clock, SteadyTime
 from skep.process.tasks import finish_in_thread, wait_first
 
 log = structlog.get_logger(__name__)
@@ -78,6 +78,8 @@ class TaskLogKeeper:
         self.departing: dict[str, ContainerRecord] = {}
         self._settings = settings
         self._clock = clock
+        self._time = SteadyTime(clock)
+        self._started_s = clock.now_s()
         self._trim_requested = asyncio.Event()
 
     def announce(self, record: ContainerRecord) -> None:
@@ -89,7 +91,7 @@ class TaskLogKeeper:
         """Move a task's log into the store. A failure is only logged, so the removal goes on."""
         try:
             if self._settings.current.kept_logs.is_enabled and (task := describe_log(record)):
-                task = replace(task, removed_ns=self._clock.now_ns())
+                task = replace(task, removed_ns=max(self._time.now_ns(), self._clock.now_ns()))
                 await finish_in_thread(self.store.keep, task, Path(record.log_path))
                 self.request_trim()
         except OSError as error:
@@ -128,7 +130,9 @@ class TaskLogKeeper:
         settings, store = self._settings.current.kept_logs, self.store
         if not (logs := store.list_logs()):
             return False
-        cutoff_ns = self._clock.now_ns() - settings.max_age_ns
+        cutoff_ns = min(self._time.now_ns(), self._clock.now_ns()) - settings.max_age_ns
+        if self._clock.now_s() - self._started_s < min(SETTLE_S, settings.max_age_ns / 1e9):
+            cutoff_ns = 0  # the clock may have jumped before the daemon started
         for stored in logs:
             if stored.task.removed_ns < cutoff_ns or not settings.is_enabled:
                 store.delete(stored.task.container_id)

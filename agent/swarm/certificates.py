@@ -55,7 +55,8 @@ T = TypeVar("T")
 _ROLES = {CertificateRole.MANAGER: NodeRole.MANAGER, CertificateRole.WORKER: NodeRole.WORKER}
 _BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 # The wall clock may jump, so poll it instead of sleeping until the renewal time.
-_POLL_S = 30.0
+_POLL_S = 5.0
+_MIN_RENEWAL_INTERVAL_S = 30.0
 # How often to check whether the manager has created the keys that encrypt the node's key.
 _ENCRYPT_RETRY_S = 2.0
 
@@ -238,7 +239,8 @@ class NodeCertificates:
         failures = 0
         while True:
             while not self._is_renewal_due():
-                await self._wait_for_poll()
+                await self._wait_for_request(_POLL_S)
+            was_requested = self._renewal_requested.is_set()
             self._renewal_requested.clear()
             try:
                 await self._renew(managers)
@@ -247,21 +249,22 @@ class NodeCertificates:
                 wait_s = _BACKOFF.delay_s(failures, self._random())
                 log.warning("certificate.not_renewed", error=error.message, again_in_s=wait_s)
                 await self._clock.sleep(wait_s)
-                self._renewal_requested.set()
+                if was_requested:  # otherwise, a corrected clock ends the attempts
+                    self._renewal_requested.set()
             else:
                 failures = 0
                 log.info("certificate.renewed", node_id=self.node_id, role=self.role)
                 # With clock skew, the new certificate may already be due; avoid a busy loop.
-                await self._wait_for_poll()
+                await self._wait_for_request(_MIN_RENEWAL_INTERVAL_S)
 
-    async def _wait_for_poll(self) -> None:
-        """Wait for one poll interval, or until a renewal is requested."""
-        await wait_first(self._renewal_requested.wait(), self._clock.sleep(_POLL_S))
+    async def _wait_for_request(self, timeout_s: float) -> None:
+        await wait_first(self._renewal_requested.wait(), self._clock.sleep(timeout_s))
 
     def _is_renewal_due(self) -> bool:
         if self._certificate is None or self._credentials is None:
             return False
-        is_due = read_datetime(self._clock) >= self._certificate.renew_at
+        valid_from = self._certificate.leaf.not_valid_before_utc
+        is_due = not valid_from <= read_datetime(self._clock) < self._certificate.renew_at
         return is_due or self._renewal_requested.is_set()
 
     async def _renew(self, managers: ManagerAddresses) -> None:

@@ -100,14 +100,20 @@ def _may_probe_early(env: ContainersEnv, record: ContainerRecord) -> bool:
 async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, probe: Probe) -> None:
     """Probe until the container exits or restarts; skip probes while it is paused."""
     tracked, is_retry = env.tracker.get_or_create(container_id), False
+    # The start period runs on the monotonic clock, so that a jump of the wall clock cannot end it.
+    started_s = env.clock.now_s() - max(env.clock.now_ns() - started_ns, 0) / SECOND_NS
+
+    def read_uptime_ns() -> int:
+        return round((env.clock.now_s() - started_s) * 1000) * 1_000_000
+
     while (record := _find_if_same_run(env, container_id, started_ns)) is not None:
         health = record.health or HealthState()
-        uptime_ns = env.clock.now_ns() - started_ns
-        delay_s = next_probe_delay_ns(health, probe, uptime_ns) / SECOND_NS
+        delay_s = next_probe_delay_ns(health, probe, read_uptime_ns()) / SECOND_NS
         await env.clock.sleep(min(delay_s, _RETRY_S) if is_retry else delay_s)
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             continue
+        uptime_ns = read_uptime_ns()
         try:
             result = await _run_probe(env, record, probe)
         except _ProbeNotRun as error:
@@ -118,7 +124,7 @@ async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, pr
             is_retry = True
         else:
             tracked.probe_error, is_retry = "", False
-            await _store_result(env, container_id, started_ns, probe, result)
+            await _store_result(env, container_id, started_ns, probe, result, uptime_ns=uptime_ns)
 
 
 def _find_if_same_run(
@@ -132,7 +138,13 @@ def _find_if_same_run(
 
 
 async def _store_result(
-    env: ContainersEnv, container_id: str, started_ns: int, probe: Probe, result: ProbeResult
+    env: ContainersEnv,
+    container_id: str,
+    started_ns: int,
+    probe: Probe,
+    result: ProbeResult,
+    *,
+    uptime_ns: int,
 ) -> None:
     """Store a probe result; a status change is persisted before clients can see it."""
     async with env.tracker.get_or_create(container_id).lock:
@@ -141,7 +153,7 @@ async def _store_result(
             # Discard the result if the container was paused or has exited.
             return
         previous = record.health or HealthState()
-        health = apply_result(previous, probe, result, started_ns)
+        health = apply_result(previous, probe, result, result.start_ns - uptime_ns)
         record = replace(record, health=health)
         has_changed = health.status is not previous.status
         if has_changed:

@@ -45,8 +45,8 @@ class ImageUsage:
         return self._used_ns.get(image_id, 0)
 
     def touch(self, image_id: str, now_ns: int) -> None:
-        """Record a use of an image."""
-        self._used_ns[image_id] = now_ns
+        """Record a use of an image. A clock that is behind does not make the image older."""
+        self._used_ns[image_id] = max(now_ns, self._used_ns.get(image_id, 0))
         self._dirty_ids.add(image_id)
 
     def await_spec(self, image_id: str, now_ns: int) -> None:

@@ -18,6 +18,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
 from manager.state.queries.api_port import build_order, list_server_names
 from manager.state.refs import get_cluster
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Conflict
 from skep.api.labels.table.api_port import TLS, TLS_NAMES
 from skep.api.types.api_port import ApiPortReport, ApiPortStatus, SignedCertificate
@@ -30,7 +31,7 @@ _MAX_MESSAGE_CHARS: Final = 600
 class ApiPorts:
     """The leader's side of the nodes' ports, for one term. A report ends with its session."""
 
-    def __init__(self, store: Store, sessions: AgentSessions) -> None:
+    def __init__(self, store: ReplicatedStore, sessions: AgentSessions) -> None:
         self._store = store
         self._sessions = sessions
         self._session_ids: dict[str, str] = {}
@@ -39,6 +40,7 @@ class ApiPorts:
     async def sign(self, node_id: str, session_id: str, csr: bytes) -> SignedCertificate:
         """Sign a node's certificate. Errors: NoSession, and those of `issue_certificate`."""
         self._sessions.attach(node_id, session_id)
+        self._store.clock.check_may_sign()
         return await issue_certificate(self._store, node_id, csr)
 
     def record(self, node_id: str, session_id: str, report: ApiPortReport | None) -> None:

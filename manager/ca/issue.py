@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from manager.ca.core.signer import find_external_cas, get_signer, trusted_roots
 from manager.ca.core.tokens import verify_join_token
 from manager.ca.issuer import ExternalIssuer, Issuer
+from manager.ca.postdated import compute_min_validity_ns
 from manager.nodes.core.roles import choose_certificate_role
 from manager.nodes.core.validate import check_availability
 from manager.routing.env import ClusterEnv
@@ -150,7 +151,8 @@ async def renew_certificate(
     if existing is None:
         raise NotAMember(node_id)
     role = choose_certificate_role(existing, holds_manager_certificate=holds_manager_certificate)
-    chain = await _sign_for_node(env, cluster, csr, node_id, role)
+    min_validity_ns = compute_min_validity_ns(existing, env.store.now_ns())
+    chain = await _sign_for_node(env, cluster, csr, node_id, role, min_validity_ns)
 
     def change(tx: Transaction) -> Cluster:
         node = tx.nodes.get(node_id)
@@ -188,10 +190,12 @@ def get_certificate_status(
 
 
 async def _sign_for_node(
-    env: CaEnv, cluster: Cluster, csr: bytes, node_id: str, role: NodeRole
+    env: CaEnv, cluster: Cluster, csr: bytes, node_id: str, role: NodeRole, min_validity_ns: int = 0
 ) -> bytes:
     identity = Identity(node_id, CERTIFICATE_ROLES[role], cluster.id)
     config = cluster.spec.CAConfig
+    if min_validity_ns > (config.NodeCertExpiry or DEFAULT_CERT_EXPIRY_NS):
+        config = replace(config, NodeCertExpiry=min_validity_ns)
     return await sign(env.issuer, env.external_issuer, cluster.root, config, csr, identity)
 
 

@@ -124,6 +124,18 @@ class LocalIssuer:
         return is_issued_by(load_certificate(chain), load_certificate(certificate.encode()))
 
 
+def backdate_certificate(signer: SigningCa, chain: bytes, now: datetime) -> bytes:
+    """Return a chain with the same identity, key and expiry that is already valid at `now`."""
+    leaf, root = load_certificate(chain), load_certificate(signer.certificate.encode())
+    builder = create_builder(
+        leaf.subject, leaf.public_key(), now - _BACKDATE, leaf.not_valid_after_utc
+    )
+    for extension in leaf.extensions:
+        if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
+            builder = builder.add_extension(extension.value, extension.critical)
+    return to_pem(_sign(builder, root, signer.key)) + signer.cross_signed.encode()
+
+
 def _compute_expiry(now: datetime, validity: timedelta, root: x509.Certificate) -> datetime:
     try:
         return min(now + validity, root.not_valid_after_utc)

@@ -90,10 +90,12 @@ def record_heartbeat(term: Term, caller: Caller, request: HeartbeatRequest) -> H
     sessions.connections.record(node_id, connections_from_wire(request))
     sessions.record_usage(node_id, usage_from_wire(request))
     sessions.record_traffic(node_id, partial(traffic_from_wire, request))
+    if request.time_ms:
+        term.store.clock.record_reading(node_id, request.time_ms * 1_000_000, period_s)
     return HeartbeatResponse(
         period_ms=round(period_s * 1000),
         counted_services=sessions.connections.services,
-        time_ms=term.clock.now_ns() // 1_000_000,
+        time_ms=term.store.clock.wall_ns() // 1_000_000,
         usage_period_ms=round(sessions.stats.compute_node_period_s(node_id) * 1000),
         task_traffic_period_ms=round(sessions.stats.compute_traffic_period_s(node_id) * 1000),
     )

@@ -67,7 +67,11 @@ async def rotate_key(
 async def issue_token(
     store: ReplicatedStore, request: TokenRequest, key: SigningKey | None = None
 ) -> str:
-    """Return a JWT signed with `key`, or the active key. Errors: FeatureUnavailable, NotLeader."""
+    """Return a JWT signed with `key`, or the active key.
+
+    Errors:  FeatureUnavailable, NotLeader, ClockInDoubt.
+    """
+    store.clock.check_may_sign()
     key = key or await ensure_active_key(store)
     cluster = get_cluster(store.view().clusters)
     claims = build_claims(cluster, request, store.now_ns(), new_object_id())

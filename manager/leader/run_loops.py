@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Protocol
 
 import structlog
@@ -28,20 +29,27 @@ class LeadershipTerms(Protocol):
 
 
 async def run_leader_loops(
-    terms: LeadershipTerms, start_term: Callable[[], Term], supervisor: LoopSupervisor
+    terms: LeadershipTerms,
+    start_term: Callable[[], Term],
+    supervisor: LoopSupervisor,
+    prepare_term: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Run the leader's loops whenever this manager is the leader, until cancelled.
 
     A failed loop restarts after a back-off; each loop reads the whole state when it starts, so
-    their starts are staggered.
+    their starts are staggered. `prepare_term` runs before each term, and may write to the store.
     """
     while True:
         term_number = await terms.wait_elected()
         log.info("leader.elected", term=term_number)
+        if prepare_term is not None:
+            with supervisor.isolate("clocks"), suppress(Unavailable):
+                await prepare_term()
         term = start_term()
         try:
             await wait_first(
                 terms.wait_deposed(term_number),
+                term.restart_requested.wait(),
                 supervisor.run(term.loops, Unavailable, is_staggered=True),
             )
         finally:

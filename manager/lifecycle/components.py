@@ -11,6 +11,7 @@ from functools import partial
 from starlette.types import ASGIApp
 
 from manager.access.source import follow_access_changes
+from manager.clock.keeper import TimeKeeper
 from manager.leader.run_loops import run_leader_loops
 from manager.lifecycle.gc_tuning import collect_after_terms
 from manager.loops.term import Term
@@ -92,6 +93,7 @@ class ManagerComponents:
     add_rpc_methods: Callable[[RpcServer], None]
     start_term: Callable[[], Term]
     keep_history: Loop
+    time_keeper: TimeKeeper
 
     @property
     def node_id(self) -> str:
@@ -103,6 +105,7 @@ class ManagerComponents:
     ) -> None:
         """Run until `stop` is set. Calls `serve_api` with the HTTP application once it is ready."""
         try:
+            await self.time_keeper.restore(is_new_cluster=self.options.init)
             async with asyncio.TaskGroup() as group:
                 # Start Raft first: it restores the store, which all other components read.
                 tasks = [group.create_task(self.consensus.run())]
@@ -138,12 +141,18 @@ class ManagerComponents:
             await self.storage.close()
 
     async def _run_leader_loops(self) -> None:
-        await run_leader_loops(self.status, self.start_term, self.supervisor)
+        keeper = self.time_keeper
+        start_term = partial(keeper.start_term, self.start_term)
+        await run_leader_loops(self.status, start_term, self.supervisor, keeper.prepare_term)
 
     async def _run_optional_loops(self) -> None:
         collect = partial(collect_after_terms, self.status, self.clock)
         await self.supervisor.run(
-            {"garbage collection": collect, "history files": self.keep_history}
+            {
+                "garbage collection": collect,
+                "history files": self.keep_history,
+                "cluster time": self.time_keeper.run,
+            }
         )
 
     async def _follow_access_changes(self) -> None:

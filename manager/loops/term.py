@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -22,6 +23,8 @@ class Term(Components):
         self.store = store
         self.clock = clock
         self.loops: dict[str, Loop] = {}
+        self.restart_requested = asyncio.Event()
+        """Set it to end the term, and start another without an election."""
         self._on_close: list[Callable[[], None]] = []
         self._is_closed = False
 

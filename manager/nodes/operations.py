@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence
 from operator import attrgetter
 
@@ -31,6 +32,8 @@ from skep.api.cluster_errors import (
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec, NodeState, has_engine
+from skep.pki.certificates import load_certificate
+from skep.pki.errors import BadCertificate
 from skep.process.times import HOUR_NS
 
 # Extra lifetime to assume for a certificate just issued by a manager whose clock is ahead.
@@ -123,10 +126,10 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
 
 def delete_node(tx: Transaction, node_id: str) -> None:
     """Delete a node that is no Raft member, and revoke its certificate."""
-    tx.nodes.remove(node_id)
+    node = tx.nodes.remove(node_id)
     forget_node(tx, node_id)
     for cluster in tx.clusters:
-        expiry_ns = latest_expiry_ns(cluster, tx.now_ns)
+        expiry_ns = max(latest_expiry_ns(cluster, tx.now_ns), _read_expiry_ns(node))
         removed = {**_without_expired(cluster.removed_nodes, tx.now_ns), node_id: expiry_ns}
         tx.clusters.update(replace(cluster, removed_nodes=removed))
 
@@ -135,6 +138,15 @@ def latest_expiry_ns(cluster: Cluster, now_ns: int) -> int:
     """Return the latest time at which a node's certificate can expire."""
     validity_ns = max(cluster.spec.CAConfig.NodeCertExpiry, DEFAULT_CERT_EXPIRY_NS)
     return now_ns + validity_ns + _CLOCK_SKEW_NS
+
+
+def _read_expiry_ns(node: Node) -> int:
+    """Return when a node's last certificate expires, which a wrong clock may have put off."""
+    try:
+        expiry = load_certificate(node.certificate.certificate).not_valid_after_utc
+    except BadCertificate:
+        return 0
+    return min(int(expiry.timestamp() * 1e9), sys.maxsize)
 
 
 def _without_expired(removed: Mapping[str, int], now_ns: int) -> dict[str, int]:

@@ -64,6 +64,7 @@ class RaftMemberStatus(Struct, frozen=True, kw_only=True):
     """The Raft status that a manager reports for itself.
 
     `leader` is a Raft id, 0 for none; `schema` is the newest store schema that the manager reads.
+    `time_ns` is its cluster time; 0 if it does not trust it, or is older than 0.5.0.
     """
 
     node_id: str
@@ -81,6 +82,7 @@ class RaftMemberStatus(Struct, frozen=True, kw_only=True):
     saturated_peers: tuple[int, ...] = ()
     deposition_ages_s: tuple[float, ...] = ()
     is_disk_hung: bool = False
+    time_ns: int = 0
 
 
 class StatusSource(Protocol):

@@ -67,6 +67,7 @@ class ManagerControlService:
             leader_round_trip_s=status.leader_round_trip_s,
             saturated_peers=status.saturated_peers,
             deposition_ages_s=status.deposition_ages_s,
+            time_ns=status.time_ns,
             is_disk_hung=status.is_disk_hung,
         )
 

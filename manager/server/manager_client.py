@@ -84,6 +84,7 @@ class ManagerClient:
             leader_round_trip_s=response.leader_round_trip_s,
             saturated_peers=tuple(response.saturated_peers),
             deposition_ages_s=tuple(response.deposition_ages_s),
+            time_ns=response.time_ns,
             is_disk_hung=response.is_disk_hung,
         )
 

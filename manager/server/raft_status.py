@@ -10,6 +10,7 @@ from manager.raft.core.managers import RaftMember
 from manager.raft.member_status import RaftMemberStatus
 from manager.raft.node import RaftNode
 from manager.server.manager_client import ManagerClient
+from manager.state.cluster_clock import ClusterClock
 from manager.state.core.migrate import SCHEMA
 from skep.api.errors import Unavailable
 from skep.process.version import installed_version
@@ -28,7 +29,9 @@ class RaftStatusView:
         client: ManagerClient,
         get_auto_unlock_error: Callable[[], str],
         meter: LagMeter,
+        clock: ClusterClock,
     ) -> None:
+        self._clock = clock
         self._meter = meter
         self._node_id = node_id
         self._consensus = consensus
@@ -79,6 +82,7 @@ class RaftStatusView:
             leader_round_trip_s=status.leader_round_trip_s,
             saturated_peers=status.saturated_peers,
             deposition_ages_s=status.deposition_ages_s,
+            time_ns=self._clock.now_ns() if self._clock.is_trusted else 0,
             is_disk_hung=status.is_disk_hung,
         )
 

@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from functools import partial
 
 import structlog
 
 from manager.ca.core.signer import trusted_roots
 from manager.ca.core.tokens import list_join_tokens
+from manager.ca.postdated import PostdatedNodes, backdate_credentials, is_postdated
 from manager.server.rpc_auth import AuthInterceptor
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
@@ -37,6 +37,9 @@ from skep.transport.listener import URGENT_PROTOCOL
 log = structlog.get_logger(__name__)
 
 _POLL_INTERVAL_S = 1.0
+_X509_V_FLAG_NO_CHECK_TIME = 0x200000  # OpenSSL's flag, for which `ssl` has no name
+# A certificate is valid from an hour before it is signed, and is stored right afterwards.
+_STORED_WITHIN_S = 3600 + 300
 
 
 class ServerTLS:
@@ -53,9 +56,18 @@ class ServerTLS:
         """Return the configuration for a new connection."""
         return self._context
 
-    def update(self, credentials: Credentials, trust: TrustStore) -> None:
-        """Use this certificate and these roots from the next handshake on."""
-        self._context = _build_context(credentials, trust)
+    def update(
+        self, credentials: Credentials, trust: TrustStore, *, accepts_postdated: bool = False
+    ) -> None:
+        """Use this certificate and these roots from the next handshake on.
+
+        accepts_postdated:  the handshake ignores dates. `rpc_auth.py` still refuses each call with
+                            an expired certificate.
+        """
+        context = _build_context(credentials, trust)
+        if accepts_postdated:
+            context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME
+        self._context = context
 
 
 def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContext:
@@ -74,7 +86,10 @@ def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContex
 class TlsState:
     """The manager's current credentials and trust store; `run` keeps them up to date.
 
-    The agent renews the certificate on disk; roots and tokens come from the cluster.
+    The agent renews the certificate on disk; roots and tokens come from the cluster. While that
+    certificate is not valid yet, the manager uses a backdated copy, which it does not store.
+
+    accepts_postdated:  some node's certificate is not valid yet, and it must connect to renew it.
     """
 
     def __init__(
@@ -91,7 +106,10 @@ class TlsState:
         self._state = state
         self._store = store
         self._on_change = on_change
-        self._credentials = credentials
+        self._clock = clock
+        self._credentials = self._stored_credentials = credentials
+        self._postdated = PostdatedNodes()
+        self.accepts_postdated = False
         self._loaded_version = self._file_version()
         self._trust_inputs: tuple[list[bytes], list[str]] | None = None
         self._trust = self._build_trust()
@@ -101,7 +119,8 @@ class TlsState:
             identity.cluster_id,
             StoreNodeLookup(store),
             self._trust,
-            now=partial(read_datetime, clock),
+            # If either clock is far ahead, the nodes must still be able to say so.
+            now=lambda: min(read_datetime(clock), read_datetime(store.clock)),
         )
 
     def open_channel(self, address: str) -> Channel:
@@ -130,22 +149,40 @@ class TlsState:
 
     async def _refresh(self) -> None:
         version = self._file_version()
-        is_renewed = version != self._loaded_version
-        if is_renewed:
+        previous = self._credentials
+        if version != self._loaded_version:
             try:
-                self._credentials = await self._state.credentials()
+                self._credentials = self._stored_credentials = await self._state.credentials()
             except SkepError as error:
                 log.warning("certificate.unreadable", reason=error.message)
                 return
             self._loaded_version = version
+        now = read_datetime(self._clock)
+        self._credentials = self._choose_credentials(now)
+        if is_renewed := self._credentials is not previous:
             self._open_channel = self._prepare_channels(self._credentials, [URGENT_PROTOCOL])
             log.info("certificate.taken_over")
         trust = self._build_trust()
-        if is_renewed or trust is not self._trust:
+        has_changed = is_renewed or trust is not self._trust
+        is_backdated = self._credentials is not self._stored_credentials
+        accepts_postdated = is_backdated or bool(self._postdated.find(self._store.view(), now))
+        if has_changed or accepts_postdated != self.accepts_postdated:
+            self.accepts_postdated = accepts_postdated
+            self.tls.update(self._credentials, trust, accepts_postdated=accepts_postdated)
+        if has_changed:
             self._trust = trust
-            self.tls.update(self._credentials, trust)
             self.interceptor.set_trust(trust)
             await self._on_change()
+
+    def _choose_credentials(self, now: datetime) -> Credentials:
+        stored = self._stored_credentials
+        if not is_postdated(stored, now):
+            return stored
+        if not is_postdated(self._credentials, now):
+            return self._credentials
+        if backdated := backdate_credentials(self._store.view(), stored, now):
+            log.warning("certificate.backdated")
+        return backdated or stored
 
     def _file_version(self) -> tuple[int, ...]:
         try:
@@ -187,10 +224,17 @@ class StoreNodeLookup:
         """Whether the node is a worker, and the store knows of a certificate at least this new.
 
         A newer certificate shows that this manager has missed a promotion. It must accept the node,
-        which may be the leader, and so its only source of that change.
+        which may be the leader, and so its only source of that change. A wrong clock may have
+        dated either certificate, so the time of the last log entry counts too.
         """
         node: Node | None = self._store.view().nodes.get(node_id)
         if node is None or node.role is not NodeRole.WORKER:
             return False
-        last = node.certificate.certificate
-        return not last or valid_from <= load_certificate(last).not_valid_before_utc
+        if not (last := node.certificate.certificate):
+            return True
+        clock, start_s = self._store.clock, valid_from.timestamp()
+        now_s = clock.wall_ns() / 1e9
+        latest_s = now_s + _STORED_WITHIN_S
+        if start_s > now_s or start_s + _STORED_WITHIN_S < clock.last_entry_ns / 1e9 <= latest_s:
+            return True  # it is postdated, or the log has passed the time of its promotion
+        return valid_from <= load_certificate(last).not_valid_before_utc

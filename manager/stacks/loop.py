@@ -143,6 +143,8 @@ class StackLoop:
     async def _expire(self, stack: str, remaining_ns: int) -> None:
         if remaining_ns > 0:
             self._wake_in(stack, remaining_ns)
+        elif not self._store.clock.is_trusted:
+            self._retry(stack)
         else:
             await self._store.update(partial(delete_history_if_empty, stack=stack))
 

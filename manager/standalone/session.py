@@ -97,7 +97,9 @@ class NodeSession:
         period_s = first_message.heartbeat_period_ms / 1000
         while True:
             await self._clock.sleep(period_s * _HEARTBEAT_FRACTION)
-            request = HeartbeatRequest(session_id=first_message.session_id)
+            request = HeartbeatRequest(
+                session_id=first_message.session_id, time_ms=self._clock.now_ns() // 1_000_000
+            )
             response = await stub.Heartbeat(request, timeout=period_s)
             period_s = response.period_ms / 1000
 

@@ -20,11 +20,11 @@ from typing import Any, Final, TypeVar
 
 from manager.raft.proposals import NotDone, OutcomeUnknown, Proposer
 from manager.state.batch_queue import BatchQueue, ChangeBatch
+from manager.state.cluster_clock import ClusterClock
 from manager.state.core.apply import ApplyResult, StoreEvent, apply
 from manager.state.core.codec import FieldReader
 from manager.state.core.command import decode_command
 from manager.state.core.entry import Change, EntryBuilder, EntryLimits
-from manager.state.core.leader_time import LeaderTime
 from manager.state.core.query import View
 from manager.state.core.snapshot import decode_snapshot, encode_snapshot
 from manager.state.core.state import StoreState, empty_state
@@ -55,13 +55,12 @@ class ReplicatedStore:
 
     def __init__(
         self,
-        now_ns: Callable[[], int],
+        now_ns: ClusterClock | Callable[[], int],
         limits: EntryLimits | None = None,
         wakeups: BurstCoalescer | None = None,
     ) -> None:
         self._wakeups = wakeups
-        self._clock_ns = now_ns
-        self._time = LeaderTime()
+        self.clock = now_ns if isinstance(now_ns, ClusterClock) else ClusterClock(now_ns)
         self._limits = limits or EntryLimits()
         self._state = empty_state(RLock())
         self._view = View(self._state)
@@ -77,8 +76,8 @@ class ReplicatedStore:
         self._last_commit_s = 0.0
 
     def now_ns(self) -> int:
-        """Return the wall-clock time for changes, never earlier than a previous timestamp."""
-        return self._time.now_ns(self._clock_ns())
+        """Return the cluster time, which does not follow a jump of the clock during a term."""
+        return self.clock.now_ns()
 
     # Reading
 
@@ -246,6 +245,8 @@ class ReplicatedStore:
         self._state, self._view = applied.state, View(applied.state)
         weight = 1
         if applied is adopted:
+            if applied.events:
+                self.clock.last_entry_ns = applied.events[0].time_ns
             # The entry is applied, so the callers need not wait for `propose` to return.
             for batch in self._in_flight_batches:
                 batch.mark_committed()
@@ -263,7 +264,8 @@ class ReplicatedStore:
 
     def _apply(self, index: int, data: bytes) -> ApplyResult:
         command = decode_command(data)
-        self._time.observe(command.time_ns)
+        if command.sequence == self._state.sequence + 1:
+            self.clock.observe(command.time_ns)
         with self.around_apply(len(command.changes)):
             return apply(self._state, command, index, self._reader)
 

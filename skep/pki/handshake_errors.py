@@ -10,11 +10,13 @@ import socket
 import ssl
 from contextlib import suppress
 
-from skep.api.errors import SkepError
+from skep.api.errors import SkepError, Unavailable
 from skep.pki.certificates import MANAGER_NAME
 from skep.pki.channels import Credentials
 from skep.pki.errors import BadCertificate
 from skep.pki.ssl_context import build_client_context
+
+_X509_V_ERR_CERT_NOT_YET_VALID = 9
 
 
 class CertificateRejected(BadCertificate):
@@ -34,6 +36,17 @@ class UntrustedManager(BadCertificate):
         super().__init__(
             f"the server at {address} is not a manager that this node trusts ({reason}): it "
             "belongs to another swarm, or the root certificate was rotated while the node was away"
+        )
+
+
+class PostdatedManager(Unavailable):
+    """The manager's certificate is not valid yet. That is no reason to leave the swarm."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(
+            f"the certificate of the manager at {address} is not yet valid: this node's clock is "
+            "behind, or the leader's was ahead. Synchronize the clocks; a manager from release "
+            "0.5.0 on then replaces its certificate"
         )
 
 
@@ -68,6 +81,8 @@ def _try_handshake(address: str, credentials: Credentials, timeout_s: float) -> 
         try:
             tls_socket = context.wrap_socket(tcp_socket, server_hostname=MANAGER_NAME)
         except ssl.SSLCertVerificationError as cause:
+            if cause.verify_code == _X509_V_ERR_CERT_NOT_YET_VALID:
+                return PostdatedManager(address)
             return UntrustedManager(address, cause.verify_message)
         with tls_socket:
             # In TLS 1.3, the client learns that its certificate was rejected at the first read.

@@ -96,6 +96,5 @@ def authenticate_peer(
             identity = parse_identity(certificate)
         case _:
             identity = trust_store.identify(certificate, chain)
-    return AuthenticatedPeer(
-        identity, certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    )
+    expires = min(one.not_valid_after_utc for one in (certificate, *verified_chain))
+    return AuthenticatedPeer(identity, certificate.not_valid_before_utc, expires)

@@ -5,7 +5,11 @@ from __future__ import annotations
 import asyncio
 import time
 from datetime import UTC, datetime
-from typing import Protocol
+from typing import Final, Protocol
+
+SETTLE_S: Final = 3600.0
+"""How long a jump of the wall clock must last before a node deletes anything because of it."""
+_MIN_JUMP_NS: Final = 10 * 10**9
 
 
 class Clock(Protocol):
@@ -35,6 +39,25 @@ class SystemClock:
     async def sleep(self, seconds: float) -> None:
         """Sleep for this long; return immediately if it is not positive."""
         await asyncio.sleep(max(seconds, 0))
+
+
+class SteadyTime:
+    """The wall time for deletions by age. It follows a jump only once that has lasted an hour."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._since_s = clock.now_s()
+        self._epoch_ns = self._last_epoch_ns = clock.now_ns() - round(self._since_s * 1e9)
+
+    def now_ns(self) -> int:
+        """Return nanoseconds since the epoch."""
+        wall_ns, now_s = self._clock.now_ns(), self._clock.now_s()
+        epoch_ns = wall_ns - round(now_s * 1e9)
+        if abs(epoch_ns - self._last_epoch_ns) > _MIN_JUMP_NS:
+            self._last_epoch_ns, self._since_s = epoch_ns, now_s
+        if abs(epoch_ns - self._epoch_ns) <= _MIN_JUMP_NS or now_s - self._since_s >= SETTLE_S:
+            self._epoch_ns = epoch_ns
+        return wall_ns - epoch_ns + self._epoch_ns
 
 
 def read_datetime(clock: Clock) -> datetime:

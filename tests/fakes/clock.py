@@ -10,11 +10,12 @@ class FakeClock:
 
     def __init__(self, now_ns: int = 1_700_000_000_000_000_000) -> None:
         self._now_ns = now_ns
+        self.wall_offset_s = 0
         self._sleepers: list[tuple[int, asyncio.Future[None]]] = []
 
     def now_ns(self) -> int:
         """Return nanoseconds since the epoch."""
-        return self._now_ns
+        return self._now_ns + self.wall_offset_s * 10**9
 
     def now_s(self) -> float:
         """Return seconds of the same clock."""

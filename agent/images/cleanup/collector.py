@@ -24,6 +24,7 @@ from skep.api.types.image_cleanup import (
     ImageNeed,
     NodePruneReport,
 )
+from skep.process.clock import SteadyTime
 from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
@@ -45,6 +46,7 @@ class ImageCollector:
         self._env = env
         self._remover = ImageRemover(env, list_needs)
         self._read_space = read_space
+        self._time = SteadyTime(env.clock)
         self._age_checked_s = env.clock.now_s()
         self._low_space_retry: tuple[list[Candidate], float] = [], 0.0
 
@@ -156,7 +158,7 @@ class ImageCollector:
     async def _check_awaited(self) -> None:
         """Stop protecting a deploy's images once a spec names them, or the deploy has given up."""
         env, usage = self._env, self._env.store.usage
-        oldest_ns = env.clock.now_ns() - _AWAITED_NS
+        oldest_ns = self._now_ns() - _AWAITED_NS
         usage.awaited_ids -= {
             one for one in usage.awaited_ids if usage.get_used_ns(one) < oldest_ns
         }
@@ -167,6 +169,9 @@ class ImageCollector:
                 if need in (ImageNeed.SPARE, ImageNeed.REQUIRED):
                     usage.awaited_ids.discard(candidate.image.ID)
 
+    def _now_ns(self) -> int:
+        return min(self._time.now_ns(), self._env.clock.now_ns())
+
     async def _is_low(self, factor: float = 1) -> bool:
         space = await self._read_space()
         return is_low_on_space(space, self._env.settings.current.image_gc, factor)
@@ -176,6 +181,6 @@ class ImageCollector:
         return [one for one in list_candidates(self._env, self._env) if one.image_ids]
 
     def _list_unused(self, view: ImagesEnv, unused_for_ns: int) -> list[Candidate]:
-        newest_ns = self._env.clock.now_ns() - unused_for_ns
+        newest_ns = self._now_ns() - unused_for_ns
         candidates = list_candidates(self._env, view)
         return [one for one in candidates if not unused_for_ns or one.used_ns <= newest_ns]

@@ -24,12 +24,11 @@ from engine.runtime.core.oci_security import parse_security_options
 from skep.api.errors import Internal
 from skep.api.types.containers import HostConfig
 from skep.process.clock import Clock
-from skep.process.times import MINUTE_NS
 
 log = structlog.get_logger(__name__)
 
 _PARSER_TIMEOUT_S = 60
-_RETRY_INTERVAL_NS = MINUTE_NS
+_RETRY_INTERVAL_S = 60.0
 
 
 class AppArmor:
@@ -46,7 +45,7 @@ class AppArmor:
         self._parser = parser
         self._lock = asyncio.Lock()
         self._failure: str | None = None  # the last load's error; None if never attempted
-        self._retry_at_ns = 0
+        self._retry_at_s = 0.0
 
     async def resolve_profile(
         self,
@@ -91,10 +90,10 @@ class AppArmor:
         is_loaded = DEFAULT_PROFILE in (loaded or ())
         async with self._lock:
             needs_load = self._failure is None or not is_loaded
-            if needs_load and self._clock.now_ns() >= self._retry_at_ns:
+            if needs_load and self._clock.now_s() >= self._retry_at_s:
                 self._failure = await asyncio.to_thread(self._run_parser)
                 if self._failure:
-                    self._retry_at_ns = self._clock.now_ns() + _RETRY_INTERVAL_NS
+                    self._retry_at_s = self._clock.now_s() + _RETRY_INTERVAL_S
                     log.warning("apparmor.load_failed", reason=self._failure)
             return is_loaded or not self._failure
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from manager.data.backups.core.retention import is_in_future
 from manager.data.backups.core.upkeep import choose_check_part, list_expired_ids, record_upkeep
 from manager.data.operations.driver import Driver, OperationRun
 from manager.data.repositories.core.access import Repository
@@ -48,7 +49,8 @@ class PruneDriver(_UpkeepDriver):
             await self._forget_others(run, repository, node_id)
         name, access = repository.secret, repository.access
         snapshots = await run.step(node_id, ListSnapshots(Repository=access), list[Snapshot])
-        ids = list_expired_ids(run.view(), name, snapshots)
+        past = [one for one in snapshots if not is_in_future(one, run.store.now_ns())]
+        ids = list_expired_ids(run.view(), name, past)
         await run.report(f"deleting the expired snapshots of {name}")
         for start in range(0, max(len(ids), 1), _MAX_IDS_PER_STEP):
             end = start + _MAX_IDS_PER_STEP

@@ -124,6 +124,19 @@ def _has_public_service(view: View) -> bool:
     return any(s.endpoint.Ports or list_host_names(s.spec.Labels) for s in services)
 
 
+def blame_leader_clock(
+    reports: Mapping[str, HealthReport], leader_id: str, message: str, *, is_error: bool
+) -> dict[str, HealthReport]:
+    """Replace the nodes' offsets from the leader's clock with one problem of the leader."""
+    problem = replace(_LEADER_CLOCK_PROBLEM, message=message, is_error=is_error)
+    blamed = {
+        node_id: replace(one, problems=tuple(p for p in one.problems if p.reason != problem.reason))
+        for node_id, one in reports.items()
+    }
+    own = blamed.get(leader_id, HealthReport())
+    return blamed | {leader_id: replace(own, problems=(*own.problems, problem))}
+
+
 def _attribute_clock_offset(
     view: View, reports: Mapping[str, HealthReport], leader_id: str
 ) -> Mapping[str, HealthReport]:

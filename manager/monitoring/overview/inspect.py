@@ -10,6 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from manager.autoscale.status import list_autoscalers
+from manager.health.core.findings import blame_leader_clock
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import ManagerLink, Voter
 from manager.monitoring.overview.core.overview import Observations, build_overview, list_findings
@@ -116,6 +117,11 @@ async def _observe(
             for failure in manager.list_loop_failures()
         ],
     )
+    if (clock := manager.store.clock).problem:
+        reports = blame_leader_clock(
+            observed.health_reports, env.node_id, clock.problem, is_error=not clock.may_sign
+        )
+        observed = replace(observed, health_reports=reports)
     with _record_failure("autoscaling", failures):
         observed = replace(observed, autoscalers=list_autoscalers(env))
     with _record_failure("registry mirrors", failures):

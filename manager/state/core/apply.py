@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 from msgspec import Struct
 
 from manager.state.core.codec import FieldCodec, FieldReader, get_codec
-from manager.state.core.command import Action, Command, ObjectChange
+from manager.state.core.command import TIMES_FIELD, Action, Command, ObjectChange, split_times
 from manager.state.core.draft import StoreDraft
 from manager.state.core.errors import UnreadableState
 from manager.state.core.state import StoreState
@@ -60,6 +60,9 @@ def apply(state: StoreState, command: Command, index: int, reader: FieldReader) 
             base = get_base(codec, change, old, new)
             if change.action is Action.REMOVE:
                 new = None
+            elif TIMES_FIELD in change.own:
+                fields, meta = split_times(change, index)
+                new = reader.read(codec, base, fields, command.shared, meta)
             else:
                 meta = metas[command.time_ns if old is None else old.meta.created_ns]
                 new = reader.read(codec, base, change, command.shared, meta)

@@ -7,6 +7,9 @@ command before it reads unknown content.
 Since schema 3, a new object may be encoded as a copy of the object created just before it, with
 only the fields that differ. Both must be in the same group, such as the tasks of one service, which
 are typically created many at a time.
+
+Since schema 5, an update may have the own field `meta`: the times of the object's creation and of
+its last change, which are otherwise implied.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from manager.state.core.codec import FieldCodec, FieldWriter
 from manager.state.core.errors import NeedsNewerManagers, NewerSchema, UnreadableState
 from manager.state.core.migrate import COPIES_SCHEMA, SCHEMA, migrate_fields, needs_migration
 from manager.state.core.tables import Table
-from manager.state.objects.meta import StoredObject
+from manager.state.objects.meta import Meta, StoredObject
 
 
 class Action(IntEnum):
@@ -85,6 +88,9 @@ _ENVELOPE: Final = Decoder(Envelope)
 _BODY: Final = Decoder(_Body)
 
 _CHANGE_OVERHEAD_BYTES: Final = 64
+
+TIMES_FIELD: Final = "meta"
+_TIMES: Final = Decoder(tuple[int, int])
 
 
 class CommandWriter:
@@ -159,10 +165,26 @@ class CommandWriter:
         self._header_bytes += len(change.id) + _CHANGE_OVERHEAD_BYTES
         return change
 
+    def add_times(self, meta: Meta) -> None:
+        """Make the last change, an update, set the object's times."""
+        change, times = self._changes[-1], Raw(_ENCODER.encode((meta.created_ns, meta.updated_ns)))
+        self._changes[-1] = msgspec.structs.replace(change, own=change.own | {TIMES_FIELD: times})
+        self._header_bytes += _CHANGE_OVERHEAD_BYTES
+
     def encode(self, schema: int) -> bytes:
         """Encode the command. If `schema` is newer, applying the command upgrades the state."""
         body = _Body(self._sequence, self._time_ns, self._writer.shared, self._changes)
         return _ENCODER.encode(Envelope(schema, Raw(_ENCODER.encode(body))))
+
+
+def split_times(change: ObjectChange, index: int) -> tuple[ObjectChange, Meta]:
+    """Return a change without its `TIMES_FIELD`, and that metadata. Errors: UnreadableState."""
+    own = dict(change.own)
+    try:
+        meta = Meta(index, *_TIMES.decode(own.pop(TIMES_FIELD)))
+    except msgspec.MsgspecError as error:
+        raise UnreadableState(f"{change.kind}.{TIMES_FIELD}: {error}") from error
+    return msgspec.structs.replace(change, own=own), meta
 
 
 def decode_command(data: bytes) -> Command:

@@ -133,7 +133,9 @@ class EntryBuilder:
                 change, stored = writer.add(codec, old, new), None
                 if new is not None:
                     meta = new.meta
-                    if old is not None and meta.created_ns != old.meta.created_ns:
+                    if meta.updated_ns != self._now_ns:  # only after `backdate`
+                        writer.add_times(meta)
+                    elif old is not None and meta.created_ns != old.meta.created_ns:
                         # Followers see a removal followed by a creation as an update.
                         meta = structs.replace(meta, created_ns=old.meta.created_ns)
                     base = get_base(codec, change, old, self._last_stored)

@@ -1,40 +1,51 @@
-"""A clock for timestamps and delays that never goes backwards when the leader changes."""
+"""The cluster time: a clock for timestamps and delays that jumps only when it is set."""
 
 from __future__ import annotations
 
-from skep.process.times import HOUR_NS
+from typing import Final
 
-_SLEW_DIVISOR = 16
-_MAX_OFFSET_NS = HOUR_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
+
+TOLERANCE_NS: Final = 10 * SECOND_NS
+"""Two clocks that differ by at most this much are synchronized."""
+MAX_SKEW_NS: Final = 5 * MINUTE_NS
+"""Of two clocks that differ by more, one is too wrong to sign or expire anything."""
+
+_SLEW_DIVISOR: Final = 16
 
 
 class LeaderTime:
-    """A clock that never falls behind the cluster's latest timestamp.
+    """A clock that advances with monotonic time, and is never behind the last log entry.
 
-    Without it, a leader whose clock is behind the previous leader's, or was set back, would wait
-    for deadlines that have already passed. The offset from the local clock is slewed away at 1/16
-    of the elapsed time. Timestamps more than an hour ahead are ignored.
+    It follows the wall clock within `TOLERANCE_NS`: forwards at once, and backwards by losing 1/16
+    of the elapsed time. It ignores a larger difference.
 
-    Units:   nanoseconds since the epoch.
+    now_ns:   nanoseconds since the epoch, as of the last call to `advance`.
+    lead_ns:  the part of `now_ns` that rests only on the last entry's timestamp.
     """
 
-    def __init__(self) -> None:
-        self._newest_ns = 0
-        self._offset_ns = 0
-        self._last_clock_ns = 0
+    def __init__(self, wall_ns: int, monotonic_ns: int) -> None:
+        self.now_ns = wall_ns
+        self.lead_ns = 0
+        self._monotonic_ns = monotonic_ns
+
+    def advance(self, wall_ns: int, monotonic_ns: int) -> int:
+        """Return the time at these readings of the local clocks."""
+        elapsed_ns = max(monotonic_ns - self._monotonic_ns, 0)
+        self._monotonic_ns = monotonic_ns
+        self.now_ns += elapsed_ns
+        if abs(wall_ns - self.now_ns) <= TOLERANCE_NS:
+            self.now_ns = max(wall_ns, self.now_ns - elapsed_ns // _SLEW_DIVISOR)
+            self.lead_ns = min(self.lead_ns, self.now_ns - wall_ns)
+        return self.now_ns
 
     def observe(self, timestamp_ns: int) -> None:
-        """Record another leader's timestamp."""
-        self._newest_ns = max(self._newest_ns, timestamp_ns)
+        """Record an entry's timestamp. It replaces the last one, since a leader may step back."""
+        own_ns = self.now_ns - self.lead_ns
+        self.now_ns = max(own_ns, timestamp_ns)
+        self.lead_ns = self.now_ns - own_ns
 
-    def now_ns(self, clock_ns: int) -> int:
-        """Return the cluster time that corresponds to a reading of the local clock."""
-        elapsed_ns = max(clock_ns - self._last_clock_ns, 0)
-        offset_ns = max(
-            self._offset_ns - elapsed_ns // _SLEW_DIVISOR, self._newest_ns - clock_ns, 0
-        )
-        if offset_ns > _MAX_OFFSET_NS:
-            offset_ns = 0
-        self._offset_ns, self._last_clock_ns = offset_ns, clock_ns
-        self._newest_ns = clock_ns + offset_ns
-        return self._newest_ns
+    def step(self, step_ns: int) -> None:
+        """Move the time, which then no longer rests on the last entry."""
+        self.now_ns += step_ns
+        self.lead_ns = 0

@@ -23,6 +23,8 @@ Step: TypeAlias = Callable[[str, Fields], Fields]
 
 SCHEMA: Final = CLUSTER_SCHEMA
 
+BACKDATING_SCHEMA: Final = 5
+"""The first schema in which a change may set the times in an object's `Meta`."""
 COPIES_SCHEMA: Final = 3
 """The first schema in which commands and snapshots may delta-encode consecutive objects."""
 

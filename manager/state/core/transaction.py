@@ -50,7 +50,7 @@ from manager.state.core.tables import (
     T,
     Table,
 )
-from manager.state.objects.meta import MetaCache, StoredObject
+from manager.state.objects.meta import Meta, MetaCache, StoredObject
 from skep.api.cluster_errors import StaleVersion
 
 _MAX_QUICK_ROWS: Final = 5_000
@@ -122,6 +122,13 @@ class EditableRows(Rows[T]):
         if (item.meta.version_index if version is None else version) != old.meta.version_index:
             raise StaleVersion
         return self._write(old, item)
+
+    def backdate(self, item: T) -> None:
+        """Like `update`, but keep the item's times, which are in the past. It needs schema 5."""
+        stored, latest_ns = self.update(item), self._journal.now_ns - 1
+        times_ns = min(item.meta.created_ns, latest_ns), min(item.meta.updated_ns, latest_ns)
+        meta = Meta(stored.meta.version_index, *times_ns)
+        self._draft.put(item.id, structs.replace(stored, meta=meta))
 
     def remove(self, object_id: str) -> T:
         """Remove and return an object. Errors: the kind's NotFound."""

@@ -45,7 +45,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("node_id", "raft_id", "term", "leader", "commit_index", "applied_index", "version", "schema", "auto_unlock_error", "lag_s", "is_overloaded", "leader_round_trip_s", "saturated_peers", "deposition_ages_s", "is_disk_hung")
+    __slots__ = ("node_id", "raft_id", "term", "leader", "commit_index", "applied_index", "version", "schema", "auto_unlock_error", "lag_s", "is_overloaded", "leader_round_trip_s", "saturated_peers", "deposition_ages_s", "is_disk_hung", "time_ns")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     RAFT_ID_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -61,6 +61,7 @@ class StatusResponse(_message.Message):
     SATURATED_PEERS_FIELD_NUMBER: _ClassVar[int]
     DEPOSITION_AGES_S_FIELD_NUMBER: _ClassVar[int]
     IS_DISK_HUNG_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     raft_id: int
     term: int
@@ -76,4 +77,5 @@ class StatusResponse(_message.Message):
     saturated_peers: _containers.RepeatedScalarFieldContainer[int]
     deposition_ages_s: _containers.RepeatedScalarFieldContainer[float]
     is_disk_hung: bool
-    def __init__(self, node_id: _Optional[str] = ..., raft_id: _Optional[int] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ..., auto_unlock_error: _Optional[str] = ..., lag_s: _Optional[float] = ..., is_overloaded: _Optional[bool] = ..., leader_round_trip_s: _Optional[float] = ..., saturated_peers: _Optional[_Iterable[int]] = ..., deposition_ages_s: _Optional[_Iterable[float]] = ..., is_disk_hung: _Optional[bool] = ...) -> None: ...
+    time_ns: int
+    def __init__(self, node_id: _Optional[str] = ..., raft_id: _Optional[int] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ..., auto_unlock_error: _Optional[str] = ..., lag_s: _Optional[float] = ..., is_overloaded: _Optional[bool] = ..., leader_round_trip_s: _Optional[float] = ..., saturated_peers: _Optional[_Iterable[int]] = ..., deposition_ages_s: _Optional[_Iterable[float]] = ..., is_disk_hung: _Optional[bool] = ..., time_ns: _Optional[int] = ...) -> None: ...

@@ -155,7 +155,11 @@ def diagnose_secrets(overview: Overview) -> list[str]:
 def diagnose_certificate(not_before: datetime, not_after: datetime, now: datetime) -> list[str]:
     """Report a node certificate that is not yet valid, has expired, or is about to expire."""
     if now < not_before:
-        return [f"clock: it shows {now:%F %T} UTC, before the node's certificate was issued"]
+        return [
+            f"clock: it shows {now:%F %T} UTC, before the node's certificate was issued. If that "
+            "time is right, the leader's clock was ahead: do not leave the swarm, since managers "
+            "from release 0.5.0 on replace the certificate. Otherwise, set this clock"
+        ]
     if now > not_after:
         return [f"certificate: it expired at {not_after:%F %T} UTC"]
     if not_after - now < min(_EXPIRY_MARGIN, (not_after - not_before) * _EXPIRY_MARGIN_FRACTION):

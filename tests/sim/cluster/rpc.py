@@ -114,7 +114,9 @@ class _Channel(Channel):
         listener.process.on_exit.remove(is_awake.set)
         roots = TrustStore(tuple(_load_chain(self._credentials.roots)))
         _verify(listener.tls.credentials, roots, process)
-        _verify(self._credentials, listener.tls.trust, listener.process)
+        _verify(
+            self._credentials, listener.tls.trust, listener.process, listener.tls.accepts_postdated
+        )
         client, server = Socket(network, process, source), Socket(network, listener.process, host)
         client.peer, server.peer, client.user_timeout_s = server, client, self.user_timeout_s
         server.peer_chain = [*map(to_der, _load_chain(self._credentials.chain))]
@@ -122,10 +124,12 @@ class _Channel(Channel):
         return client
 
 
-def _verify(peer: Credentials, trust: TrustStore, verifier: Process) -> None:
+def _verify(
+    peer: Credentials, trust: TrustStore, verifier: Process, ignores_dates: bool = False
+) -> None:
     leaf = _load_chain(peer.chain)[0]
     is_current = leaf.not_valid_before_utc <= read_datetime(verifier) <= leaf.not_valid_after_utc
-    if not is_current or not _is_trusted(peer.chain, trust):
+    if not (is_current or ignores_dates) or not _is_trusted(peer.chain, trust):
         raise ssl.SSLError
 
 

@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Final
 from zoneinfo import ZoneInfo
 
+from manager.state.core.leader_time import MAX_SKEW_NS
 from skep.api.labels.table.backups import Retention
 from skep.api.types.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
@@ -38,6 +39,11 @@ def select_expired(
     )
     kept = {id_ for group in groups for id_ in _select_kept(group, retention, zone)}
     return [snapshot for snapshot in snapshots if snapshot.ID not in kept]
+
+
+def is_in_future(snapshot: Snapshot, now_ns: int) -> bool:
+    """Return whether a wrong clock has dated a snapshot. It must not displace the later ones."""
+    return from_api_time(snapshot.Time) > now_ns + MAX_SKEW_NS
 
 
 def _select_kept(snapshots: Sequence[Snapshot], retention: Retention, zone: str) -> set[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from manager.data.backups.core.retention import select_expired
+from manager.data.backups.core.retention import is_in_future, select_expired
 from skep.api.labels.table.backups import Retention
 from skep.api.types.cluster_backups import SHORT_ID_LENGTH, ClusterSnapshot
 from skep.api.types.volume_steps import Snapshot
@@ -22,7 +22,7 @@ def map_reusable_images(snapshots: Sequence[ClusterSnapshot]) -> dict[str, str]:
 
 
 def list_expired_ids(
-    snapshots: Sequence[ClusterSnapshot], retention: Retention, zone: str, last_good_id: str = ""
+    snapshots: Sequence[ClusterSnapshot], retention: Retention, zone: str, last_good_id: str = "", *, now_ns: int
 ) -> list[str]:
     """Return the states that no rule keeps, and then the images that no kept state names.
 
@@ -37,6 +37,7 @@ def list_expired_ids(
         for state in states
         if state.IsComplete
     ]
+    complete = [state for state in complete if not is_in_future(state, now_ns)]
     expired_ids = {snapshot.ID for snapshot in select_expired(complete, retention, zone)}
     expired_ids |= {state.ID for state in states[:-1] if not state.IsComplete}
     # The last good backup is not the newest if the clock was set back.

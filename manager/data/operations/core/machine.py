@@ -42,8 +42,12 @@ def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperat
         raise VolumeBusy(other)
     node_ids = [operation.target_node_id, operation.source_node_id]
     cleanups = [Cleanup(node_id=node_id) for node_id in dict.fromkeys(node_ids) if node_id]
+    # Nodes refuse a sequence below their last one, so it grows even if the time has stepped back.
+    sequence = max(
+        [tx.now_ns, *(one.sequence + 1 for one in tx.unfiltered.volume_operations.scan())]
+    )
     return tx.volume_operations.create(
-        replace(operation, sequence=tx.now_ns, cleanups=cleanups if node_ids[0] else [])
+        replace(operation, sequence=sequence, cleanups=cleanups if node_ids[0] else [])
     )
 
 

@@ -79,6 +79,20 @@ async def test_log_expires_after_seven_days(tmp_path):
     assert (await world.read(), world.list_files()) == (["new"], [".json", ".log"])
 
 
+async def test_jump_of_the_clock_expires_a_log_only_once_it_has_lasted_an_hour(tmp_path):
+    world = World(tmp_path)
+    await world.keep("t1", CRASH)
+    world.clock.advance(DAY_S)
+    world.clock.wall_offset_s = 80 * DAY_S
+
+    world.keeper.trim()
+    assert await world.read() == ["crash"]
+
+    world.clock.advance(3600)
+    world.keeper.trim()
+    assert world.list_files() == []
+
+
 async def test_huge_log_keeps_its_end_and_evicts_no_other(tmp_path):
     world = World(tmp_path, max_size_bytes=MIB)
     await world.keep("quiet", CRASH, service="db")

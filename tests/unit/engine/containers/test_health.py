@@ -241,3 +241,19 @@ async def test_only_a_task_without_data_is_probed_early(tmp_path, case, probe_co
     await pass_time(harness, 0.2)
 
     assert len(harness.monitor.execs) == probe_count
+
+
+async def test_jump_of_the_clock_does_not_end_the_start_period(tmp_path) -> None:
+    harness = ContainerHarness(tmp_path)
+    check = replace(CHECK, StartPeriod=60_000_000_000)
+    record = harness.add(config=ContainerConfig(Healthcheck=check))
+    state = replace(record.state, started_ns=harness.clock.now_ns())
+    harness.store.set(replace(record, state=state, health=HealthState()))
+    watch_health(harness.env, harness.store.get(CONTAINER_ID))
+    await _settle()
+
+    harness.clock.wall_offset_s = 900
+    await pass_time(harness, 10)
+    await end_probe(harness, 1)
+
+    assert (health(harness).status, len(health(harness).results)) == ("starting", 1)

@@ -3,6 +3,9 @@
 from manager.data.cluster.core.retention import list_expired_ids
 from skep.api.labels.table.backups import Retention
 from skep.api.types.cluster_backups import ClusterSnapshot, SnapshotOrigin
+from skep.process.times import from_api_time
+
+NOW_NS = from_api_time("2026-01-05T00:00:00Z")
 
 
 def snapshot(day, name, **fields):
@@ -17,7 +20,11 @@ def test_image_expires_with_the_last_state_that_names_it():
         snapshot(2, "second", Images={"b": "shared"}),
     ]
 
-    assert list_expired_ids(snapshots, Retention(last=1), "UTC") == ["first", "old", "orphan"]
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC", now_ns=NOW_NS) == [
+        "first",
+        "old",
+        "orphan",
+    ]
 
 
 def test_incomplete_states_displace_no_complete_one():
@@ -27,10 +34,16 @@ def test_incomplete_states_displace_no_complete_one():
         snapshot(3, "newest", IsComplete=False),
     ]
 
-    assert list_expired_ids(snapshots, Retention(last=1), "UTC") == ["lacking"]
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC", now_ns=NOW_NS) == ["lacking"]
 
 
 def test_last_good_backup_stays_after_the_clock_was_set_back():
     snapshots = [snapshot(1, "last"), snapshot(2, "future")]
 
-    assert list_expired_ids(snapshots, Retention(last=1), "UTC", "last") == []
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC", "last", now_ns=NOW_NS) == []
+
+
+def test_snapshot_from_the_future_displaces_no_other():
+    snapshots = [snapshot(1, "old"), snapshot(2, "new"), snapshot(9, "future")]
+
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC", now_ns=NOW_NS) == ["old"]
