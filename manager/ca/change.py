@@ -102,7 +102,11 @@ async def apply_ca_config(
         case ContinueRotation(key=key):
             return continue_rotation(root, key, config.ForceRotate)
         case StartRotation(certificate=certificate, key=key):
-            new_root = issuer.new_root() if certificate is None else RootKeyPair(certificate, key)
+            new_root = (
+                issuer.new_root(root.certificate)
+                if certificate is None
+                else RootKeyPair(certificate, key)
+            )
             cross_signed = await _cross_sign(
                 issuer, external_issuer, root, config, new_root.certificate
             )

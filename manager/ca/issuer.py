@@ -23,8 +23,8 @@ class RootKeyPair:
 class Issuer(Protocol):
     """The built-in CA. Signs synchronously with locally available keys."""
 
-    def new_root(self) -> RootKeyPair:
-        """Generate a self-signed root CA, valid for 20 years."""
+    def new_root(self, predecessor: str = "") -> RootKeyPair:
+        """Generate a self-signed root CA, valid from its predecessor's start, and for 20 years."""
         ...
 
     def validate_root(self, certificate: str, key: str) -> RootKeyPair:

@@ -50,12 +50,18 @@ class LocalIssuer:
     def __init__(self, now: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
         self._now = now
 
-    def new_root(self) -> RootKeyPair:
-        """Generate a self-signed root CA, valid for 20 years."""
+    def new_root(self, predecessor: str = "") -> RootKeyPair:
+        """Generate a self-signed root CA, valid for 20 years.
+
+        It starts with its predecessor, so that it stays valid if the clocks are set back.
+        """
         key = new_key()
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ROOT_NAME)])
         now = self._now()
-        builder = _create_ca_builder(name, key.public_key(), now - _BACKDATE, now + _ROOT_VALIDITY)
+        start = now - _BACKDATE
+        if predecessor:
+            start = min(start, load_certificate(predecessor.encode()).not_valid_before_utc)
+        builder = _create_ca_builder(name, key.public_key(), start, now + _ROOT_VALIDITY)
         certificate = builder.issuer_name(name).sign(key, hashes.SHA256())
         return RootKeyPair(to_pem(certificate).decode(), key_to_pem(key).decode())
 
@@ -85,7 +91,7 @@ class LocalIssuer:
         builder = _create_ca_builder(
             certificate.subject,
             certificate.public_key(),
-            self._now() - _BACKDATE,
+            min(self._now() - _BACKDATE, signer.not_valid_before_utc),
             min(certificate.not_valid_after_utc, signer.not_valid_after_utc),
         )
         return to_pem(_sign(builder, signer, old_root.key)).decode()
