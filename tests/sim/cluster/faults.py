@@ -14,6 +14,7 @@ from tests.sim.cluster.world import wait_until
 Fault = Callable[[Cluster, Machine, float], Awaitable[None]]
 
 _DAY_S = 86_400
+_CLOCK_JUMPS_S = (-3 * _DAY_S, -900, -120, 120, 900, 3 * _DAY_S, 80 * _DAY_S)
 _STOP_TIMEOUT_S = 90.0  # systemd's default
 
 
@@ -111,20 +112,12 @@ async def break_disk(
     machine.disk.set_state(DiskState.FINE)
 
 
-async def jump_clock(
-    cluster: Cluster, machine: Machine, duration_s: float, *, spares_managers: bool = False
-) -> None:
-    """Set the wall clock ahead or back by days, and then correct it."""
-
-    def is_spared() -> bool:
-        return spares_managers and machine.manager is not None and machine.manager.process.is_alive
-
-    if not is_spared():
-        days = cluster.world.random.choice((-3, 3, 80))
-        cluster.world.trace.add("fault", "sets the clock", f"by {days} days")
-        machine.clock_offset_s = days * _DAY_S
-        await wait_until(is_spared, duration_s)
-        machine.clock_offset_s = 0
+async def jump_clock(cluster: Cluster, machine: Machine, duration_s: float) -> None:
+    """Set the wall clock ahead or back by minutes or days, and then correct it."""
+    machine.clock_offset_s = cluster.world.random.choice(_CLOCK_JUMPS_S)
+    cluster.world.trace.add("fault", "sets the clock", f"by {machine.clock_offset_s} s")
+    await asyncio.sleep(duration_s)
+    machine.clock_offset_s = 0
 
 
 async def fail_loop(cluster: Cluster, machine: Machine, _duration_s: float) -> None:
@@ -171,6 +164,6 @@ FAULTS: dict[str, Fault] = SHORT_FAULTS | {
     "full disk": partial(break_disk, DiskState.FULL),
     "dead disk": partial(break_disk, DiskState.DEAD),
     "hung disk": partial(break_disk, DiskState.HUNG),
-    "clock jump": partial(jump_clock, spares_managers=True),
+    "clock jump": jump_clock,
     "crash container": crash_container,
 }

@@ -32,10 +32,9 @@ class Rule(StrEnum):
     LEADER_WRITES = "within 15 s, a leader with a dead or hung disk is replaced"
     SLOW_DISK_WORKS = "a slow disk causes no election and no error, and its node stays ready"
     CONVERGES = "the cluster converges once the faults have ended"
-    ANY_CLOCK = "it also converges after a jump of a manager's clock"
 
 
-KNOWN_FAULTS = frozenset({Rule.ANY_CLOCK})
+KNOWN_FAULTS: frozenset[Rule] = frozenset()
 """The rules that Skep still breaks. A run only notes that, unless it is asked to check them."""
 KNOWN_FAULT = "known fault"
 DEFAULT_RULES = frozenset(Rule) - KNOWN_FAULTS

@@ -10,7 +10,7 @@ from skep.process.tasks import wait_first
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.engine import CRASHING, MISSING
-from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS, jump_clock
+from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
 from tests.sim.cluster.shop import DATABASE, MIGRATION, Shop
@@ -47,7 +47,6 @@ class Schedule:
         self._cluster = Cluster(world)
         self._shop = Shop(self._cluster)
         self._oracle = Oracle(self._cluster, rules)
-        self._faults = FAULTS | ({"clock jump": jump_clock} if Rule.ANY_CLOCK in rules else {})
         self._drained: list[Machine] = []
         self._has_broken_release = False
 
@@ -107,7 +106,7 @@ class Schedule:
         favourites = [cluster.leader, *(machine for machine, _ in critical)]
         machine = self._random.choice([*cluster.machines, *3 * [*filter(None, favourites)]])
         self._trace.add("fault", kind, f"on {machine} for {duration_s} s")
-        await self._faults[kind](self._cluster, machine, duration_s)
+        await FAULTS[kind](self._cluster, machine, duration_s)
         self._trace.add("fault", f"{kind} ends", f"on {machine}")
 
     async def _run_command(self) -> None:
