@@ -231,3 +231,16 @@ def test_scoped_viewer_gets_every_page_without_output_or_refusals(log_in, manage
 
     assert failures == []
     assert manager.get("/cluster/audit?user=vera&result=refused")["Records"] == []
+
+
+def test_stack_whose_database_cannot_run_has_no_green_badge(log_in, manager: Host) -> None:
+    page = log_in("vera", "stacks")
+    manager.docker("service", "update", "-d", "--constraint-add=node.labels.x!=1", "shop_db")
+    manager.docker("node", "update", "--label-add=x=1", "host0")
+    try:
+        expect(rows(page, "shop").locator(".badge.bad")).to_have_text("failing")
+        page.goto("./")
+        expect(card(page, "What is wrong")).to_contain_text("shop_db")
+        expect(card(page, "What is wrong")).to_contain_text(re.compile(r"\d+ passed, \d failed"))
+    finally:
+        manager.docker("node", "update", "--label-rm=x", "host0")

@@ -8,8 +8,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.state.core.query import View
+from manager.state.objects.owners import get_owner
 from skep.api.types.overview import Finding
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 # If a node has several of these faults, the first explains the others.
 _CAUSES: Final = (
@@ -30,7 +30,7 @@ def mark_causes(view: View, findings: Iterable[Finding]) -> list[Finding]:
 
 def _locate(view: View, finding: Finding) -> Finding:
     if finding.Kind == "service" and (service := view.services.find(name=finding.Name)):
-        return replace(finding, Stack=service.spec.Labels.get(NAMESPACE_LABEL, ""))
+        return replace(finding, Stack=get_owner(service))
     if finding.Kind == "node" and not finding.NodeID:
         nodes = view.nodes.by(name=finding.Name)
         return replace(finding, NodeID=nodes[0].id) if len(nodes) == 1 else finding

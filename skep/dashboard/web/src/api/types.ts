@@ -259,6 +259,10 @@ export interface Finding {
   TaskID: string;
   ServiceID: string;
   Output: Array<string>;
+  IsUnknown: boolean;
+  Stack: string;
+  NodeID: string;
+  IsCause: boolean;
 }
 
 export interface GatewayLogEntry {
@@ -534,6 +538,8 @@ export interface Overview {
   Changes: Array<Finding>;
   Hazards: Array<Hazard>;
   Advice: Array<StatusAdvice>;
+  Checks: Array<StatusCheck>;
+  IsGrouped: boolean;
 }
 
 export interface Placement {
@@ -975,6 +981,12 @@ export interface StatusAdvice {
   Names: Array<string>;
   Message: string;
   Command: string;
+}
+
+export interface StatusCheck {
+  Name: string;
+  State: "passed" | "failed" | "unknown";
+  AgeSeconds: number | null;
 }
 
 export interface TLSInfo {

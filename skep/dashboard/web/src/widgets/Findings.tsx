@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Finding, Overview } from "~/api/types";
+import { isAboutApplication, isKnownError } from "~/core/findings";
 import { capitalize, formatLogText, formatMessage } from "~/core/format";
 import { findFailedTask } from "~/core/rollout";
 import { getLogPage, path, withQuery } from "~/core/url";
@@ -17,15 +18,24 @@ const OUTPUT_POLL_MS = 120_000;
 export const isAboutRollout = ({ Kind, Reason }: Finding) =>
   Kind === "service" && /^(rollout-|rolling-out)/.test(Reason);
 
-export function FindingItem(props: { finding: Finding; children?: ComponentChildren }) {
-  const { finding, children } = props;
-  const { Level, Kind, Name, Reason, Message, After, Output = [] } = finding;
+interface ItemProps {
+  finding: Finding;
+  /** The problems that this one explains. */
+  effects?: Finding[];
+  /** Leave out the command and the earlier change, since the cause has them. */
+  isBrief?: boolean;
+  children?: ComponentChildren;
+}
+
+export function FindingItem({ finding, effects = [], isBrief, children }: ItemProps) {
+  const { Level, Kind, Name, Reason, Message, After, IsUnknown, Output = [] } = finding;
+  const tone = getTone(IsUnknown ? "unknown" : Level);
   const may = useMay();
   const links = listLinks(finding, may);
   const isReplaced = links.length > 0 && / logs /.test(finding.Command);
   return (
     <li>
-      <Icon name={getTone(Level)} />
+      <Icon name={tone} />
       <div>
         <div class="row">
           <strong>
@@ -36,11 +46,11 @@ export function FindingItem(props: { finding: Finding; children?: ComponentChild
             )}
           </strong>
           {Name && <small>{Kind}</small>}
-          <Badge state={Reason} tone={getTone(Level)} />
+          <Badge state={Reason} tone={tone} />
         </div>
         {children}
         <p>{capitalize(formatMessage(Message))}</p>
-        {After && <p>After {formatMessage(After)}</p>}
+        {After && !isBrief && <p>After {formatMessage(After)}</p>}
         <LastLines lines={Output} />
         {links.length > 0 && (
           <div class="links">
@@ -51,7 +61,18 @@ export function FindingItem(props: { finding: Finding; children?: ComponentChild
             ))}
           </div>
         )}
-        {finding.Command && !isReplaced && <Command text={finding.Command} />}
+        {finding.Command && !isReplaced && !isBrief && <Command text={finding.Command} />}
+        {effects.length > 0 && (
+          <ul class="findings" aria-label="Effects">
+            {effects.map((effect, index) => (
+              <FindingItem
+                key={index}
+                finding={effect}
+                isBrief={!isAboutApplication(effect) || !isKnownError(effect)}
+              />
+            ))}
+          </ul>
+        )}
       </div>
     </li>
   );

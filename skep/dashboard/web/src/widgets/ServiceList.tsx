@@ -3,6 +3,7 @@ import { type Format, formatBytes, formatCores, formatImage, formatNumber } from
 import { isActive } from "~/core/rollout";
 import { path } from "~/core/url";
 import { useMay } from "~/state/context";
+import { type GetHealth, useHealth } from "~/state/health";
 import { useList, useUsage } from "~/state/summary";
 import { Badge } from "~/ui/Badge";
 import { SearchBox } from "~/ui/filters";
@@ -17,6 +18,7 @@ import { listTrafficColumns } from "./traffic";
 export function ServiceList({ title, stack }: { title: string; stack?: string }) {
   const list = useList("services", { stack });
   const getStats = useUsage("services", list);
+  const getHealth = useHealth();
   const formatUsage = (row: ServiceSummary, format: Format, metric: keyof ResourceUsage) =>
     row.RunningTasks > 0 && format(getStats(row)?.Usage?.[metric]);
   const command =
@@ -28,7 +30,7 @@ export function ServiceList({ title, stack }: { title: string; stack?: string })
         empty={<Empty icon="services" title="No services yet" command={command} />}
         columns={[
           { title: "Service", cell: (row) => <ObjectLink kind="service" name={row.Name} /> },
-          { title: "State", cell: (row) => <ServiceBadge service={row} /> },
+          { title: "State", cell: (row) => <ServiceBadge service={row} getHealth={getHealth} /> },
           {
             title: "Tasks",
             cell: (row) => (row.Job ? <NextRun job={row.Job} /> : <TaskMeter of={row} />),
@@ -74,8 +76,13 @@ function NextRun({ job: { NextRunAt } }: { job: JobSummary }) {
   );
 }
 
-export function ServiceBadge({ service }: { service: ServiceSummary }) {
-  if (!isActive(service.RolloutState)) return <Badge state={getState(service)} />;
+export function ServiceBadge(props: { service: ServiceSummary; getHealth: GetHealth }) {
+  const { service, getHealth } = props;
+  if (!isActive(service.RolloutState)) {
+    const state = getState(service);
+    const health = getHealth(({ Kind, Name }) => Kind === "service" && Name === service.Name);
+    return <Badge state={state === "running" ? (health ?? state) : state} />;
+  }
   return (
     <Link to={path`/services/${service.Name}/rollout`}>
       <Badge state={`rollout ${service.IsHalted ? "halted" : service.RolloutState}`} />

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
-import type { ClusterSummary, Finding, Overview, RolloutStatus } from "~/api/types";
+import type { ClusterSummary, Finding, Overview, RolloutStatus, StatusCheck } from "~/api/types";
+import { groupByCause } from "~/core/findings";
 import { formatCount, formatNumber } from "~/core/format";
 import { Steps } from "~/pages/rollout/Steps";
 import { useMay } from "~/state/context";
@@ -22,11 +23,13 @@ export function OverviewPage() {
   const problems = useOutput(overview.data?.Problems);
   const summary = useQuery<ClusterSummary>("/cluster/summary");
   const { error = 0, warning = 0, waiting = 0, progress = 0 } = overview.data?.Counts ?? {};
+  const isUnknown = Boolean(overview.error) || problems.some((problem) => problem.IsUnknown);
   const badges = overview.data && (
     <>
       {error > 0 && <Badge state={formatCount(error, "error")} tone="bad" />}
       {warning > 0 && <Badge state={formatCount(warning, "warning")} tone="warning" />}
-      {error + warning === 0 && <Badge state="healthy" tone="good" />}
+      {isUnknown && <Badge state="unknown" />}
+      {error + warning === 0 && !isUnknown && <Badge state="healthy" tone="good" />}
     </>
   );
   return (
@@ -35,19 +38,32 @@ export function OverviewPage() {
       <div class="grid two">
         <Card title="What is wrong">
           <Loaded query={overview}>
-            {() => (
-              <FindingList findings={problems} total={error + warning}>
-                <Empty icon="good" title="Nothing is wrong">
-                  Failing tasks, lost nodes and expiring secrets appear here.
-                </Empty>
-              </FindingList>
+            {({ Checks = [] }) => (
+              <>
+                <FindingList
+                  groups={groupByCause(problems)}
+                  omitted={error + warning - problems.length}
+                >
+                  {isUnknown ? (
+                    <Empty icon="warning" title="The cluster's state is unknown" />
+                  ) : (
+                    <Empty icon="good" title="Nothing is wrong">
+                      Failing tasks, lost nodes and expiring secrets appear here.
+                    </Empty>
+                  )}
+                </FindingList>
+                {Checks.length > 0 && !overview.error && <footer>{summarizeChecks(Checks)}</footer>}
+              </>
             )}
           </Loaded>
         </Card>
         <Card title="What is changing">
           <Loaded query={overview}>
             {({ Changes }) => (
-              <FindingList findings={Changes} total={waiting + progress}>
+              <FindingList
+                groups={Changes.map((change) => [change, []])}
+                omitted={waiting + progress - Changes.length}
+              >
                 <Empty icon="events" title="Nothing is changing">
                   Deploys, rollouts and drains appear here.
                 </Empty>
@@ -69,17 +85,34 @@ export function OverviewPage() {
   );
 }
 
+function summarizeChecks(checks: StatusCheck[]): string {
+  const verdicts = ["passed", "failed", "unknown"].flatMap((state) => {
+    const count = checks.filter(({ State }) => State === state).length;
+    return count ? [`${count} ${state}`] : [];
+  });
+  const ageS = Math.max(...checks.map(({ AgeSeconds }) => AgeSeconds ?? Infinity));
+  const age =
+    ageS < Infinity
+      ? `The oldest evidence is ${Math.round(ageS)} s old.`
+      : "Some evidence is missing.";
+  return `Checks: ${verdicts.join(", ")}. ${age}`;
+}
+
 const isActiveRollout = (finding: Finding) =>
   isAboutRollout(finding) && finding.Reason !== "rollout-aborted";
 
 interface ListProps {
-  findings: Finding[];
-  total: number;
+  /** Each finding with its effects. */
+  groups: [Finding, Finding[]][];
+  /** The number of findings that the manager has left out. */
+  omitted: number;
   /** The empty state. */
   children: ComponentChildren;
 }
 
-function FindingList({ findings, total, children }: ListProps) {
+function FindingList({ groups, omitted, children }: ListProps) {
+  const findings = groups.map(([finding]) => finding);
+  const total = groups.length + omitted;
   const shown = useParams().findings ? findings : findings.slice(0, SHORT_LIST);
   const hasRollouts = useMay()("list rollout") && shown.some(isActiveRollout);
   const { data: rollouts } = useQuery<RolloutStatus[]>(hasRollouts && "/cluster/rollouts", {
@@ -98,7 +131,7 @@ function FindingList({ findings, total, children }: ListProps) {
     <>
       <ul class="findings">
         {shown.map((finding, index) => (
-          <FindingItem key={index} finding={finding}>
+          <FindingItem key={index} finding={finding} effects={groups[index]?.[1]}>
             {renderSteps(finding)}
           </FindingItem>
         ))}

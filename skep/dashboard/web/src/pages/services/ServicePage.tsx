@@ -5,6 +5,7 @@ import { path } from "~/core/url";
 import { RolloutView } from "~/pages/rollout/RolloutView";
 import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
+import { useHealth } from "~/state/health";
 import { PageHeader, Tabs } from "~/ui/layout";
 import { Logs } from "~/widgets/Logs";
 import { ObjectPage } from "~/widgets/ObjectPage";
@@ -27,6 +28,7 @@ export function ServicePage({ name, tab }: { name: string; tab: string }) {
 function ServiceView({ service, tab }: { service: ServiceSummary; tab: string }) {
   const { Name, Stack, RunningTasks, DesiredTasks, Job } = service;
   const may = useMay();
+  const getHealth = useHealth();
   const base = path`/services/${Name}`;
   const overview = Job ? (
     <JobOverview service={service} job={Job} />
@@ -55,7 +57,7 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
               ]
             : [["Services", "/services"]]
         }
-        badge={<ServiceBadge service={service} />}
+        badge={<ServiceBadge service={service} getHealth={getHealth} />}
         subtitle={`${formatImage(service.Image)} · ${summary}`}
         addresses={service.Addresses}
       >

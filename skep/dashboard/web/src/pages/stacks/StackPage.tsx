@@ -5,6 +5,7 @@ import { sh } from "~/core/shell";
 import { path, withQuery } from "~/core/url";
 import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
+import { useHealth } from "~/state/health";
 import { useHistory } from "~/state/history";
 import { useQuery } from "~/state/query";
 import { Badge } from "~/ui/Badge";
@@ -21,6 +22,7 @@ import { ServiceList } from "~/widgets/ServiceList";
 import { TaskList } from "~/widgets/TaskList";
 import { TrafficCharts } from "~/widgets/traffic";
 import { VolumesCard } from "~/widgets/volumes";
+import { StackBadge } from "./StackBadge";
 import { RollBackStack, StackRevisions } from "./StackRevisions";
 import { WatchPeriod } from "./WatchPeriod";
 
@@ -39,6 +41,7 @@ export function StackPage({ name, tab }: { name: string; tab: string }) {
 function Stack({ stack, tab }: { stack: StackSummary; tab: string }) {
   const { Name, Revision, RunningTasks, DesiredTasks } = stack;
   const may = useMay();
+  const getHealth = useHealth();
   const base = path`/stacks/${Name}`;
   const mayUndo =
     ["deploying", "paused"].includes(Revision?.State ?? "") && may("update stack", Name);
@@ -65,7 +68,7 @@ function Stack({ stack, tab }: { stack: StackSummary; tab: string }) {
       <PageHeader
         title={Name}
         parents={[["Stacks", "/stacks"]]}
-        badge={Revision && <Badge state={Revision.State} />}
+        badge={<StackBadge stack={stack} getHealth={getHealth} />}
         subtitle={`${formatCount(stack.Services, "service")} · ${RunningTasks} of ${formatCount(DesiredTasks, "task")} running`}
         addresses={data?.Items.flatMap((service) => service.Addresses ?? [])}
       >

@@ -1,8 +1,8 @@
 import { formatNumber } from "~/core/format";
 import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
+import { useHealth } from "~/state/health";
 import { useList } from "~/state/summary";
-import { Badge } from "~/ui/Badge";
 import { SearchBox } from "~/ui/filters";
 import { ObjectLink } from "~/ui/Link";
 import { Card, PageHeader } from "~/ui/layout";
@@ -10,10 +10,12 @@ import { TaskMeter } from "~/ui/Meter";
 import { Empty } from "~/ui/states";
 import { PagedTable } from "~/ui/Table";
 import { RelativeTime } from "~/ui/Time";
+import { StackBadge } from "./StackBadge";
 
 export function StacksPage() {
   useEvents();
   const list = useList("stacks");
+  const getHealth = useHealth();
   const command = useMay()("update stack") && "skep stack deploy -c compose.yaml shop";
   return (
     <>
@@ -30,15 +32,7 @@ export function StacksPage() {
             { title: "Stack", cell: ({ Name }) => <ObjectLink kind="stack" name={Name} /> },
             {
               title: "State",
-              cell: ({ Revision }) => (
-                <Badge
-                  state={
-                    Revision?.Watch?.State === "watching"
-                      ? "watching"
-                      : (Revision?.State ?? "no history")
-                  }
-                />
-              ),
+              cell: (stack) => <StackBadge stack={stack} getHealth={getHealth} />,
             },
             { title: "Tasks", cell: (stack) => <TaskMeter of={stack} /> },
             { title: "Services", kind: "number", cell: ({ Services }) => formatNumber(Services) },
