@@ -58,16 +58,34 @@ class _Disk:
     measured_s: float | None = None
 
 
+def read_space(path: Path | int) -> DiskSpace:
+    """Return the size and the free space of a path's file system. Errors: OSError."""
+    usage = os.statvfs(path)
+    return DiskSpace(
+        # Exclude the blocks reserved for root, which most containers cannot use.
+        (usage.f_blocks - usage.f_bfree + usage.f_bavail) * usage.f_frsize,
+        usage.f_bavail * usage.f_frsize,
+        usage.f_files,
+        usage.f_favail,
+    )
+
+
 class DiskSpaceMonitor:
     """Checks the data root, the exec root and the manager's directory."""
 
     def __init__(
-        self, data_root: Path, exec_root: Path, is_manager: Callable[[], bool], clock: Clock
+        self,
+        data_root: Path,
+        exec_root: Path,
+        is_manager: Callable[[], bool],
+        clock: Clock,
+        read: Callable[[Path], DiskSpace] = read_space,
     ) -> None:
         self._data_root = data_root
         self._exec_root = exec_root
         self._is_manager = is_manager
         self._clock = clock
+        self._read = read
         self._disks: dict[int, _Disk] = {}
 
     def list_problems(self) -> list[NodeProblem]:
@@ -99,7 +117,7 @@ class DiskSpaceMonitor:
         directories = {DiskPurpose.DATA: self._data_root, DiskPurpose.RUNTIME: self._exec_root}
         if self._is_manager():
             directories[DiskPurpose.RAFT] = self._data_root / "swarm"
-        disks = await asyncio.to_thread(_read_disks, directories)
+        disks = await asyncio.to_thread(_read_disks, directories, self._read)
         for device, disk in disks.items():
             old = self._disks.get(device, disk)
             old_state = old.level, old.is_low_on_inodes
@@ -122,23 +140,13 @@ class DiskSpaceMonitor:
                 )
 
 
-def read_space(path: Path | int) -> DiskSpace:
-    """Return the size and the free space of a path's file system. Errors: OSError."""
-    usage = os.statvfs(path)
-    return DiskSpace(
-        # Exclude the blocks reserved for root, which most containers cannot use.
-        (usage.f_blocks - usage.f_bfree + usage.f_bavail) * usage.f_frsize,
-        usage.f_bavail * usage.f_frsize,
-        usage.f_files,
-        usage.f_favail,
-    )
-
-
-def _read_disks(directories: Mapping[DiskPurpose, Path]) -> dict[int, _Disk]:
+def _read_disks(
+    directories: Mapping[DiskPurpose, Path], read: Callable[[Path], DiskSpace]
+) -> dict[int, _Disk]:
     disks: dict[int, _Disk] = {}
     for purpose, path in directories.items():
         with suppress(OSError):  # disk errors are reported by another check
-            device, space = path.stat().st_dev, read_space(path)
+            device, space = path.stat().st_dev, read(path)
             disks.setdefault(device, _Disk(path, device, space)).purposes.append(purpose)
     return disks
 

@@ -6,6 +6,7 @@ A feature of `agent/features.py` runs unchanged, unless it needs the engine and 
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.cluster_settings import feature as cluster_settings
@@ -14,8 +15,10 @@ from agent.executor.core.task_to_container import TemplateNodeInfo
 from agent.feature import NodeContext
 from agent.features import FEATURES
 from agent.health import feature as health
+from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
 from agent.hooks import Hooks
+from agent.host.core.disk_space import DiskSpace
 from agent.images import feature as images
 from agent.inventory import feature as inventory
 from agent.inventory.reporter import VolumeReporter
@@ -35,6 +38,7 @@ from skep.api.errors import Unavailable
 from tests.fakes.counters import idle_sampler, idle_traffic_sampler
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_sockets import FakeTaskSockets
+from tests.sim.cluster.disk import DiskState
 
 if TYPE_CHECKING:
     from tests.sim.cluster.machine import Machine
@@ -48,9 +52,14 @@ def create_hooks(context: NodeContext, machine: Machine) -> list[Hooks]:
     ]
 
 
-def _create_health(context: NodeContext, _machine: Machine) -> Hooks:
+def _create_health(context: NodeContext, machine: Machine) -> Hooks:
+    def read_space(_path: Path) -> DiskSpace:
+        return DiskSpace(1 << 40, 0 if machine.disk.state is DiskState.FULL else 1 << 39, 0, 0)
+
     monitor = health.create_monitor(context)
-    return health.build_hooks(monitor, context.clock)
+    disks = DiskSpaceMonitor(machine.data_root, machine.exec_root, bool, context.clock, read_space)
+    monitor.add_problem_source("the disks", disks.list_problems)
+    return health.build_hooks(monitor, context.clock).with_loops({"disk space": disks.run})
 
 
 def _create_cluster_settings(context: NodeContext, _machine: Machine) -> Hooks:
