@@ -18,6 +18,7 @@ _VARYING = {
     r"\b(Leader|Reachable) +\S+": "MANAGER VERSION",
     r"linux/\w+": "PLATFORM",
     r"\d+ of \d+ requests|order \d+ failed": "REQUESTS",
+    r"Checks: \d+ passed": "CHECKS PASSED",
     r" +": " ",
 }
 

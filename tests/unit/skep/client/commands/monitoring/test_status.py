@@ -128,3 +128,45 @@ def test_second_request_names_its_findings_and_changes_only_their_output(scripte
     lines = [line.strip() for line in capsys.readouterr().out.splitlines()]
     assert lines[3:6] == ["error     service/web: down", "after a deploy", "| fatal"]
     assert parse_qs(urlsplit(scripted_daemon.requests[-1]).query)["finding"] == ["t,exited,"]
+
+
+def build_response(*problems, **fields):
+    counts = {"error": 0, "warning": len(problems), "waiting": 0, "progress": 0}
+    overview = {"IsStale": False, "Nodes": 2, "Services": 1, "Counts": counts, "Changes": []}
+    return 200, overview | {"Problems": problems} | fields
+
+
+UNKNOWN = {"Level": "warning", "Message": "m", "Command": "c", "IsUnknown": True, "NodeID": "n"}
+SILENT_NODE = UNKNOWN | {"Kind": "node", "Name": "w1", "Reason": "node-silent", "IsCause": True}
+UNKNOWN_TASKS = UNKNOWN | {"Kind": "service", "Name": "web", "Reason": "tasks-unknown"}
+
+
+def test_evidence_that_is_about_to_arrive_is_awaited(monkeypatch, capsys):
+    monkeypatch.setattr(status, "_EVIDENCE_POLL_S", 0)
+    monkeypatch.setattr(status, "_EVIDENCE_WAIT_S", 600)
+
+    assert run_scripted([build_response(SILENT_NODE), build_response()], "status") == 0
+
+    assert "Nothing is wrong." in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("is_grouped", "expected"),
+    [
+        (False, "Wrong: warning node/w1: m $ c warning service/web: m $ c"),
+        (
+            True,
+            "Checks: 1 unknown. Some evidence is missing. "
+            "Wrong: unknown node/w1: m $ c - service/web: m",
+        ),
+    ],
+)
+def test_missing_evidence_fails_at_every_level(monkeypatch, capsys, is_grouped, expected):
+    monkeypatch.setattr(status, "_EVIDENCE_WAIT_S", 0)
+    checks = [{"Name": "services", "State": "unknown"}]
+    response = build_response(SILENT_NODE, UNKNOWN_TASKS, IsGrouped=is_grouped, Checks=checks)
+
+    assert run_scripted([response], "status") == 1
+
+    words = " ".join(capsys.readouterr().out.split())
+    assert words == f"Nodes: 2. Services: 1. {expected} Nothing is changing."
