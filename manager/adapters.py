@@ -27,6 +27,6 @@ class ManagerAdapters:
     log_files: RaftLogFiles = field(default_factory=SqliteLogFiles)
     prepare_channels: PrepareChannels = prepare_manager_channels
     serve_grpc: ServeGrpc = serve_grpc
-    is_host_up: Callable[[str], Awaitable[bool]] = is_host_up
+    is_host_up: Callable[[str], Awaitable[bool | None]] = is_host_up
     create_supervisor: Callable[[Clock], LoopSupervisor] = LoopSupervisor
     has_threads: bool = True

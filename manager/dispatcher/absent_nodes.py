@@ -38,7 +38,7 @@ class AbsentNodes:
         store: ReplicatedStore,
         meter: LagMeter,
         reports: HealthReports,
-        is_host_up: Callable[[str], Awaitable[bool]],
+        is_host_up: Callable[[str], Awaitable[bool | None]],
         now_s: Callable[[], float],
         on_host_up: Callable[[str], None],
     ) -> None:
@@ -101,13 +101,13 @@ class AbsentNodes:
         ]
 
     async def is_still_running(self, node: Node) -> bool:
-        """Return whether a down node's host answers now, or its peers prove that it runs."""
-        if await self._probe_host(node):
+        """Return whether a down node's host may answer now, or its peers prove that it runs."""
+        if await self._probe_host(node) is not False:
             return True
         absence = self._absences.get(node.id)
         return absence is not None and absence.is_confirmed_by_peers(self._now_s())
 
-    async def _probe_host(self, node: Node) -> bool:
+    async def _probe_host(self, node: Node) -> bool | None:
         # Inside WireGuard, the probe passes routers and firewalls, and cannot reach another machine
         # that has the node's private address.
         address = get_peer_address(self._store.view(), node)
@@ -119,6 +119,8 @@ class AbsentNodes:
             is_host_up = node is not None and await self._probe_host(node)
         finally:
             self._probing_ids.discard(node_id)
+        if is_host_up is None:
+            return
         # Ignore a failed probe while this manager is lagging: it may have missed the reply.
         if self._absences.get(node_id) is not absence or (self._meter.is_behind and not is_host_up):
             return

@@ -93,7 +93,7 @@ class AgentSessions:
         store: ReplicatedStore,
         clock: Clock,
         unreachable_managers: Callable[[], Collection[str]] = tuple,
-        is_host_up: Callable[[str], Awaitable[bool]] = _assume_host_down,
+        is_host_up: Callable[[str], Awaitable[bool | None]] = _assume_host_down,
         load: LoadMonitor | None = None,
         history: History | None = None,
     ) -> None:

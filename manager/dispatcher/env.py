@@ -21,5 +21,5 @@ class DispatcherEnv(OverloadEnv):
 
     get_leader: Callable[[], WeightedPeer | None]
     unreachable_managers: Callable[[], Collection[str]]
-    is_host_up: Callable[[str], Awaitable[bool]]
+    is_host_up: Callable[[str], Awaitable[bool | None]]
     history: History

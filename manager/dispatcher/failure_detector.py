@@ -52,7 +52,7 @@ class FailureDetector:
         meter: LagMeter,
         reports: HealthReports,
         unreachable_managers: Callable[[], Collection[str]],
-        is_host_up: Callable[[str], Awaitable[bool]],
+        is_host_up: Callable[[str], Awaitable[bool | None]],
         on_expired: Callable[[str], None],
     ) -> None:
         self.table = SessionTable(0.0, 0.0)

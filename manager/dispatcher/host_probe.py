@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 
 from skep.api.types.wireguard import is_wireguard_address
@@ -10,10 +11,14 @@ from skep.api.types.wireguard import is_wireguard_address
 # The managers' port. On a worker it is closed, so a live kernel responds with a TCP reset.
 _PORT = 2377
 _TIMEOUT_S = 1.0
+_OWN_ERRNOS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)
 
 
-async def is_host_up(address: str) -> bool:
-    """Return True if the host accepts or refuses a TCP connection, False if it is unreachable."""
+async def is_host_up(address: str) -> bool | None:
+    """Return True if the host accepts or refuses a TCP connection, False if it is unreachable.
+
+    Returns None if this process lacks the resources for the probe.
+    """
     try:
         if _lacks_wireguard_route(address):
             return False
@@ -21,7 +26,9 @@ async def is_host_up(address: str) -> bool:
             _, writer = await asyncio.open_connection(address, _PORT)
     except ConnectionRefusedError:
         return True
-    except (OSError, TimeoutError, ValueError):  # the node may have reported an invalid name
+    except OSError as error:
+        return None if error.errno in _OWN_ERRNOS else False
+    except ValueError:  # the node may have reported an invalid name
         return False
     writer.close()
     return True
