@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.data.moves.core.drains import settle_drains
 from manager.data.moves.core.plan import check_move, explain_queue, list_flush_commands
 from manager.data.operations.cleanups import describe_kept_copy
 from manager.data.operations.core.machine import build_kept_name
@@ -78,6 +79,10 @@ class MoveDriver(Driver):
         """Check once more that the tasks can start on the target node."""
         check_move(tx, operation)
         return operation
+
+    def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
+        """Start or call off the drains that wait for the move."""
+        settle_drains(tx, operation)
 
     def describe_result(self, view: View, operation: VolumeOperation) -> str:
         """Name the new home."""

@@ -23,6 +23,8 @@ async def post_moves(
 ) -> JsonResponse:
     """Start moving volumes, with the services that mount them. Returns one operation per group."""
     annotate(request.scope, dry_run=move.DryRun)
+    if move.Drain is not None:
+        annotate(request.scope, drain=", ".join(move.FromNodes)[:255])
     annotate_request(request.scope, env, move.Volumes)
     operations = await move_volumes(env, move)
     annotate_operations(request.scope, env, operations)

@@ -70,6 +70,7 @@ def render_operation(
         TargetNode=get_node_name(state, operation.target_node_id),
         Message=operation.message,
         Notes=operation.notes,
+        Drains=[get_node_name(state, node_id) for node_id in operation.drains],
         DoneBytes=progress.DoneBytes if progress else 0,
         TotalBytes=progress.TotalBytes if progress else 0,
         CreatedAt=to_api_time(operation.sequence),

@@ -23,6 +23,7 @@ from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
+from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.types.tasks import TaskStatus
 from skep.api.wire_version import Additions, compute_min_version
 
@@ -92,6 +93,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
+    VolumeOperation: {"drains": 5},
     Claim: {"source": 4, "reserved": 4},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }

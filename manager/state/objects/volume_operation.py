@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.restore import Restore
+from skep.api.types.nodes import DrainRequest
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import VolumeDefinition
 
@@ -54,6 +55,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     stopped_ns:      when it began to stop the tasks.
     repository:      the name of the secret of the repository that it uses, if any.
     reads_all_data:  a check reads all of the repository's data, not only the next part.
+    drains:          by node id, the drains that wait for this move.
     """
 
     kind: VolumeOperationKind = VolumeOperationKind.MOVE
@@ -77,6 +79,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     backup: BackupParameters | None = None
     reads_all_data: bool = False
     restore: Restore | None = None
+    drains: dict[str, DrainRequest] = field(default_factory=dict)
 
     @property
     def is_active(self) -> bool:

@@ -445,7 +445,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "Signer": classify("Name", Annotations=CREDENTIALS),
     },
     "skep.api.types.volume_operations": {
-        "VolumeOperationStatus": classify("ID Output Repository Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
+        "VolumeOperationStatus": classify("ID Drains Output Repository Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
     },
     "skep.api.types.node_volumes": {
         "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf Writer"),

@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
+from skep.api.types.nodes import DrainRequest
 from skep.process.printable import sanitize_line
 
 OUTPUT_LINES: Final = 15
@@ -54,6 +55,7 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     Message:  what the operation does or waits for; once it has ended, its result or its error.
     Notes:    what else the user should know, such as the name of a copy that was kept.
     Output:   the last lines of a label's command that has failed, if the user may read logs.
+    Drains:   the nodes that the leader drains once this move, and their other moves, complete.
     """
 
     ID: str
@@ -67,6 +69,7 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     Message: str = ""
     Notes: list[str] = field(default_factory=list)
     Output: list[str] = field(default_factory=list)
+    Drains: list[str] = field(default_factory=list)
     DoneBytes: int = 0
     TotalBytes: int = 0
     CreatedAt: str = ""
@@ -76,10 +79,13 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
 class MoveRequest(Struct, frozen=True, kw_only=True):
     """Move `Volumes`, or all volumes whose home is one of `FromNodes`.
 
-    Node:  the target; by default a node that suits the volumes' services.
+    Node:   the target; by default a node that suits the volumes' services.
+    Drain:  drain `FromNodes` once all moves have completed. Until all managers run 0.5.0, the
+            moves have no `Drains`, and the client must start the drains.
     """
 
     Volumes: list[str] = field(default_factory=list)
     FromNodes: list[str] = field(default_factory=list)
     Node: str = ""
     DryRun: bool = False
+    Drain: DrainRequest | None = None

@@ -14,6 +14,7 @@ from skep.api.errors import InvalidArgument, PermissionDenied, Unsupported
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.access import AccessDecision
 from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
+from skep.api.types.machines import REMOVING_LABEL
 from skep.api.types.nodes import DrainRequest, DrainState, DrainStatus, Node, NodeAvailability
 from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.command import Command
@@ -77,14 +78,22 @@ def _drain(args: argparse.Namespace) -> int:
     api = connect(args)
     nodes = _find_nodes(api, args.nodes)
     request = DrainRequest(Deadline=None if args.deadline is None else round(args.deadline * 1e9))
-    moves = _start_data_moves(args, api, nodes) if args.move_data else []
+    if args.move_data:
+        if args.detach:
+            raise InvalidArgument("--move-data cannot be detached: the drain follows the moves")
+        check_may_drain(api)
+    # The plan comes first, since the leader starts the drain as soon as the moves have ended.
+    plan = (_fetch_plan if args.dry_run else _try_fetch_plan)(api, nodes, request)
+    node_ids = [node.ID for node in nodes.values()]
+    move_request = MoveRequest(FromNodes=node_ids, DryRun=args.dry_run, Drain=request)
+    moves = start_moves(args, api, move_request) if args.move_data else []
+    plan = plan and _omit_moved_services(plan, moves)
     if args.dry_run:
-        plan = _fetch_plan(api, nodes, request)
-        return _show_plan(plan and _omit_moved_services(plan, moves), is_quiet=args.quiet)
-    if moves and (exit_code := follow_operations(args, api, moves)) != ExitCode.OK:
-        print_error(f"{args.prog}: no node was drained: run the command again to go on")
+        return _show_plan(plan, is_quiet=args.quiet)
+    print_hazards(() if plan is None else plan.Hazards)
+    if moves and (exit_code := _follow_moves(args, api, moves)) != ExitCode.OK:
         return exit_code
-    _warn_about_hazards(api, nodes, request)
+    # After moves, only a cluster with older managers still needs these requests.
     for name, node in nodes.items():
         status = start_drain(api, node, request)
         if args.detach and not args.quiet:
@@ -110,15 +119,18 @@ def wait_for_drains(
     return wait(args, poll, on_timeout="the drain continues")
 
 
-def _start_data_moves(
-    args: argparse.Namespace, api: ApiClient, nodes: Mapping[str, Node]
-) -> list[VolumeOperationStatus]:
-    """Start the moves. They precede the drain, whose deadline would stop a service in mid-copy."""
-    if args.detach:
-        raise InvalidArgument("--move-data cannot be detached: the drain follows the moves")
-    check_may_drain(api)
-    node_ids = [node.ID for node in nodes.values()]
-    return start_moves(args, api, MoveRequest(FromNodes=node_ids, DryRun=args.dry_run))
+def _follow_moves(
+    args: argparse.Namespace, api: ApiClient, moves: list[VolumeOperationStatus]
+) -> ExitCode:
+    """Wait for the moves. They precede the drain, whose deadline would interrupt a copy."""
+    exit_code = follow_operations(args, api, moves)
+    if exit_code == ExitCode.OK:
+        return exit_code
+    if exit_code != ExitCode.FAILED and moves[0].Drains:
+        print_error(f"{args.prog}: the drain follows if all moves complete")
+    else:
+        print_error(f"{args.prog}: no node was drained: run the command again to go on")
+    return exit_code
 
 
 def check_may_drain(api: ApiClient) -> None:
@@ -181,15 +193,16 @@ def _format_move(move: DrainMove) -> tuple[str, ...]:
     return str(move.Step), move.Name, move.From, move.To or "-", action_text
 
 
-def _warn_about_hazards(api: ApiClient, nodes: Mapping[str, Node], request: DrainRequest) -> None:
-    """Print the plan's hazards. A drain may be urgent, so it proceeds even if planning fails."""
+def _try_fetch_plan(
+    api: ApiClient, nodes: Mapping[str, Node], request: DrainRequest
+) -> DrainPlan | None:
+    """Return the plan, if possible. A drain may be urgent, so it proceeds without one."""
     try:
-        plan = _fetch_plan(api, nodes, request)
+        return _fetch_plan(api, nodes, request)
     except ErrorResponse as error:
         if error.http_status >= 500:  # a 4xx error is reported by the drain request itself
             print_warning(f"the drain's hazards are unknown: {error.message}")
-    else:
-        print_hazards(() if plan is None else plan.Hazards)
+        return None
 
 
 def start_drain(api: ApiClient, node: Node, request: DrainRequest) -> DrainStatus:
@@ -234,11 +247,12 @@ def _get_exit_code(statuses: list[DrainStatus]) -> ExitCode | None:
 def _activate(args: argparse.Namespace) -> None:
     api = connect(args)
     for name, node in _find_nodes(api, args.nodes).items():
+        labels = {key: text for key, text in node.Spec.Labels.items() if key != REMOVING_LABEL}
         api.call(
             "POST",
             api_path("nodes", node.ID, "update"),
             query={"version": node.Version.Index},
-            body=replace(node.Spec, Availability=NodeAvailability.ACTIVE.value),
+            body=replace(node.Spec, Availability=NodeAvailability.ACTIVE.value, Labels=labels),
         )
         print_lines([f"{name}: active"])
 

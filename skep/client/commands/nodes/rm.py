@@ -10,6 +10,7 @@ from http import HTTPStatus
 from msgspec.structs import replace
 
 from skep.api.errors import Conflict, SkepError
+from skep.api.types.machines import REMOVING_LABEL
 from skep.api.types.nodes import DrainRequest, DrainStatus, Node, NodeRole, NodeState
 from skep.api.types.volume_operations import MoveRequest
 from skep.client.command import Command
@@ -152,11 +153,15 @@ def _empty_nodes(
     if not nodes:
         return targets
     check_may_drain(api)
+    for node in nodes:
+        _check(wait(args, partial(_mark_removing, api, node.ID), on_timeout="the node stays"))
+    drain = DrainRequest(Deadline=None if args.force else NO_DEADLINE_NS)
     if not cluster.move_error:  # otherwise the user has forced the removal without the moves
-        moves = start_moves(args, api, MoveRequest(FromNodes=[node.ID for node in nodes]))
+        request = MoveRequest(FromNodes=[node.ID for node in nodes], Drain=drain)
+        moves = start_moves(args, api, request)
         _check(follow_operations(args, api, moves))
     for node in nodes:
-        start_drain(api, node, DrainRequest(Deadline=None if args.force else NO_DEADLINE_NS))
+        start_drain(api, node, drain)
     # Host names need not be unique.
     by_name = {node.Description.Hostname: node for node in nodes}
     by_name = by_name if len(by_name) == len(nodes) else {node.ID: node for node in nodes}
@@ -168,6 +173,15 @@ def _empty_nodes(
         if problems := check_emptied(targets, drains, fetch_claims(api), images):
             raise Conflict("\n  ".join(["the nodes are drained, but stay:", *problems]))
     return add_proofs(api, [_read_data_again(target, machines) for target in targets], images)
+
+
+def _mark_removing(api: ApiClient, node_id: str, _progress: Progress) -> ExitCode:
+    """Label a node, so that `skep status` names the removal if this command is interrupted."""
+    node = api.get(api_path("nodes", node_id), Node)
+    spec = replace(node.Spec, Labels={**node.Spec.Labels, REMOVING_LABEL: "true"})
+    path = api_path("nodes", node_id, "update")
+    api.call("POST", path, query={"version": node.Version.Index}, body=spec)
+    return ExitCode.OK
 
 
 def _read_data_again(target: Target, machines: Mapping[str, Machine]) -> Target:

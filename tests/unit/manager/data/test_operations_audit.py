@@ -63,6 +63,22 @@ async def test_move_of_a_nodes_data_has_a_record_for_each_volume(audit, is_dry_r
     ]
 
 
+async def test_drain_after_moves_needs_an_administrator(swarm):
+    body = {"FromNodes": ["w1"], "Drain": {}}
+
+    response = await swarm.app.send("bob", "POST", "/cluster/volume-moves", body)
+
+    assert (response.status, b"which a drain needs" in response.body) == (403, True)
+
+
+async def test_drain_after_moves_is_recorded(audit):
+    body = {"FromNodes": ["w1"], "Node": "w2", "Drain": {}}
+
+    records = await audit("ann", "POST", "/cluster/volume-moves", body, ("Object", "Details"))
+
+    assert [details["drain"] for _, details in records] == ["w1", "w1"]
+
+
 @pytest.mark.parametrize("path", ["/cluster/volume-backups", "/cluster/volume-moves"])
 async def test_attempt_of_an_outsider_is_in_the_volumes_stack(audit, path):
     assert await audit("bob", "POST", path, {"Volumes": ["rows"]}) == [("rows", "shop", "failed")]
