@@ -766,6 +766,22 @@ MISSING_MANAGERS: Final = _corrected_in_0_5(
     "may pass `skep status`",
     "is an error of `skep status`",
 )
+PROBES_NOT_RUN: Final = _corrected_in_0_5(
+    "a health check that the node cannot run, as with a full `/run`",
+    "counts as failed",
+    "leaves the container's health as it was",
+    needs_swarm=False,
+)
+DRAINS_AFTER_MOVES: Final = _corrected_in_0_5(
+    "`skep node drain --move-data` or `skep node rm`, if it is interrupted during the moves",
+    "never drains the node",
+    "drains the node once the moves have completed",
+)
+ERRORS_OF_PLANNED_STOPS: Final = _corrected_in_0_5(
+    "a stop for a move, a backup or a restore",
+    "can cause the error `error-rate` at once",
+    "causes it only if requests fail for 30 seconds",
+)
 
 
 def _list_rows() -> Iterator[BehaviorChange]:
