@@ -761,6 +761,16 @@ SERVICES_WITHOUT_TASKS: Final = _corrected_in_0_5(
     "is a change in progress for `skep status`, and a warning after 12 seconds",
     "is an error; after 8 seconds if the task was stopped on purpose",
 )
+BROKEN_DISKS: Final = _corrected_in_0_5(
+    "a node whose disk fails or hangs",
+    "may stay `Ready` and the leader, and pass `skep status`",
+    "is `Disconnected`, hands over leadership, and is an error of `skep status`",
+)
+FULL_DISK_UPDATES: Final = _corrected_in_0_5(
+    "a node that is `Disconnected` for a full disk",
+    "has the message of a restart, and holds up updates of its stateful tasks' clients",
+    "has a message about its disk, and lets these updates proceed",
+)
 MISSING_MANAGERS: Final = _corrected_in_0_5(
     "a node with the role of a manager, whose manager has stopped or was removed",
     "may pass `skep status`",
