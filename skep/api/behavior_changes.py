@@ -792,6 +792,12 @@ ERRORS_OF_PLANNED_STOPS: Final = _corrected_in_0_5(
     "can cause the error `error-rate` at once",
     "causes it only if requests fail for 30 seconds",
 )
+WRONG_LEADER_CLOCKS: Final = _corrected_in_0_5(
+    "a leader whose clock has jumped by over five minutes, or is that far from most nodes'",
+    "uses its time at once, with a warning in `skep status`",
+    "admits no node and signs no identity token until the time is settled; `skep status` has an "
+    "error",
+)
 
 
 def _list_rows() -> Iterator[BehaviorChange]:
