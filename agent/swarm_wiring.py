@@ -124,8 +124,7 @@ class SwarmWiring(Struct, frozen=True):
     async def stop(self, *, keep_tasks_running: bool) -> None:
         """Stop the node and its manager, but keep their files."""
         if self.membership.node is not None:
-            if keep_tasks_running:
-                await self.membership.node.pause()
+            await self.membership.node.pause(stops_tasks=not keep_tasks_running)
             await self.membership.node.stop()
         self.manager.close()
 

@@ -74,7 +74,7 @@ _FAILURES_PER_FOLLOWER_CHECK = 4
 # All nodes reconnect to a new leader within about this many reconnect windows.
 _RECONNECT_BURST_WINDOWS = 3
 _STANDBY_CHECK_INTERVAL_S = 300.0
-_PAUSE_TIMEOUT_S = 1.0
+_PAUSE_TIMEOUT_S = 3.0  # a busy leader on this node must store the pause before it stops
 _LEAVE_TIMEOUT_S = 5.0
 
 _Messages = AsyncIterator[SessionMessage | LeaderRedirect]
@@ -155,12 +155,12 @@ class ManagerSession:
         """Check the node's description now, and register again if it has changed."""
         self._check_requested.set()
 
-    async def pause(self) -> None:
-        """Notify the managers that this agent is restarting; do nothing without a session."""
+    async def pause(self, *, stops_tasks: bool = False) -> None:
+        """Notify the managers that this agent is stopping; do nothing without a session."""
         if self._link is None:
             return
         try:
-            request = PauseRequest(session_id=self._session_id)
+            request = PauseRequest(session_id=self._session_id, stops_tasks=stops_tasks)
             await self._link.call(calls.PAUSE, request, _PAUSE_TIMEOUT_S)
         except SkepError as error:
             log.info("session.not_paused", error=error.message)

@@ -137,10 +137,10 @@ class SwarmNode:
         self._task = asyncio.create_task(self._run(mode), name="swarm.node")
         self._task.add_done_callback(self._on_task_done)
 
-    async def pause(self) -> None:
-        """Notify the managers that this agent is shutting down while its tasks keep running."""
+    async def pause(self, *, stops_tasks: bool = False) -> None:
+        """Notify the managers that this agent is shutting down, and whether its tasks stop too."""
         if self._session is not None:
-            await self._session.pause()
+            await self._session.pause(stops_tasks=stops_tasks)
 
     def check_description(self) -> None:
         """Notify the managers if a configuration reload has changed the node's description."""

@@ -47,6 +47,7 @@ from manager.state.queries.node_status import (
     mark_left,
     mark_paused,
     mark_ready,
+    mark_unreachable,
 )
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
@@ -264,11 +265,7 @@ class AgentSessions:
         if not self._table.pause(node_id, session_id, self._detector.now_s()):
             raise NoSession
         log.info("session.paused", node_id=node_id)
-
-        def pause_if_current(node: Node) -> Node:
-            return mark_paused(node) if self._table.is_current(node_id, session_id) else node
-
-        await self._store.update(partial(change_nodes, [node_id], pause_if_current))
+        await self._mark_if_current(node_id, session_id, mark_paused)
 
     async def record_disk_fault(self, node_id: str, session_id: str) -> None:
         """Give a node no tasks until it registers again. Its session keeps its usual deadlines.
@@ -277,11 +274,24 @@ class AgentSessions:
         """
         self.heartbeat(node_id, session_id)
         log.info("session.paused", node_id=node_id, has_disk_fault=True)
+        await self._mark_if_current(node_id, session_id, mark_disk_fault)
 
-        def mark_if_current(node: Node) -> Node:
-            return mark_disk_fault(node) if self._table.is_current(node_id, session_id) else node
+    async def record_shutdown(self, node_id: str, session_id: str) -> None:
+        """Withdraw the tasks that a node is about to stop, though its machine may keep answering.
 
-        await self._store.update(partial(change_nodes, [node_id], mark_if_current))
+        Errors:  NoSession, NotDone, OutcomeUnknown.
+        """
+        self.heartbeat(node_id, session_id)
+        log.info("node.stops_tasks", node_id=node_id)
+        await self._mark_if_current(node_id, session_id, mark_unreachable)
+
+    async def _mark_if_current(
+        self, node_id: str, session_id: str, mark: Callable[[Node], Node]
+    ) -> None:
+        def update(node: Node) -> Node:
+            return mark(node) if self._table.is_current(node_id, session_id) else node
+
+        await self._store.update(partial(change_nodes, [node_id], update))
 
     async def leave(self, node_id: str) -> None:
         """Mark a node that has left the swarm as down. Errors: NotDone, OutcomeUnknown."""

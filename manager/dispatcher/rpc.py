@@ -106,13 +106,15 @@ def answer_ping(env: FeatureEnv, caller: Caller, request: PingRequest) -> None:
 
 
 async def pause(term: Term, caller: Caller, request: PauseRequest) -> None:
-    """Record that the caller's agent is restarting, or cannot write to its disk.
+    """Record that the caller's agent is restarting, stops its tasks, or cannot write to its disk.
 
     Errors:  NoSession, NotDone, OutcomeUnknown.
     """
     sessions = term.get(AgentSessions)
     if request.has_disk_fault:
         await sessions.record_disk_fault(caller.node_id, request.session_id)
+    elif request.stops_tasks:
+        await sessions.record_shutdown(caller.node_id, request.session_id)
     else:
         await sessions.pause(caller.node_id, request.session_id)
 

@@ -740,6 +740,11 @@ PLANNED_RESTARTS: Final = _corrected_in_0_5(
     "is `Down` after 15 s",
     "is `Down` after five minutes, or once it stops answering",
 )
+ANNOUNCED_SHUTDOWNS: Final = _corrected_in_0_5(
+    "a node whose daemon stops its containers, as at a shutdown",
+    "gets traffic until other nodes miss it, and is at first a warning of `skep status`",
+    "gets no traffic, and is an error at once",
+)
 VOLUMES_OF_ABSENT_DAEMONS: Final = _corrected_in_0_5(
     "a task that writes to a named volume without a home, while its node answers without a daemon",
     "is replaced on another node, with an empty volume",

@@ -256,12 +256,14 @@ class PingResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class PauseRequest(_message.Message):
-    __slots__ = ("session_id", "has_disk_fault")
+    __slots__ = ("session_id", "has_disk_fault", "stops_tasks")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HAS_DISK_FAULT_FIELD_NUMBER: _ClassVar[int]
+    STOPS_TASKS_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     has_disk_fault: bool
-    def __init__(self, session_id: _Optional[str] = ..., has_disk_fault: _Optional[bool] = ...) -> None: ...
+    stops_tasks: bool
+    def __init__(self, session_id: _Optional[str] = ..., has_disk_fault: _Optional[bool] = ..., stops_tasks: _Optional[bool] = ...) -> None: ...
 
 class PauseResponse(_message.Message):
     __slots__ = ()

@@ -13,7 +13,7 @@ from skep.api.types.tasks import TaskState
 ONE_OFF_LABEL: Final = "internal.skep.one-off"
 """The label that marks one-off tasks. Its value is the initial TTY size, `ROWS,COLUMNS`, or ""."""
 
-UNKNOWN_OUTCOME: Final = "the command may still run there, and its outcome is unknown"
+UNKNOWN_OUTCOME: Final = "the command may still run, and its outcome is unknown"
 
 LEASE_S: Final = 20.0
 """The managers remove a one-off task if no client renews its lease within this time."""

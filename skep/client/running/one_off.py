@@ -67,11 +67,13 @@ class _Session:
         try:
             self._copy_streams()
             return self._wait_for_exit_code()
-        except Unavailable:
+        except Unavailable as error:
             with suppress(SkepError):
                 if (task := self._renew()).Err and task.ExitCode is None:
                     return report_exit_code(task)
-            raise
+            if self._stream is None:
+                raise
+            raise Unavailable(f"{error.message}: {UNKNOWN_OUTCOME}") from error
 
     def keep_renewing(self) -> None:
         """Renew the lease periodically. If the task is lost, close its stream to unblock reads."""
@@ -171,8 +173,7 @@ class _Session:
         raise self._connection_lost_error()
 
     def _connection_lost_error(self) -> Unavailable:
-        name, node = self._task.Name, self._task.Node
-        return Unavailable(f"lost the connection to {name} on node {node}: {UNKNOWN_OUTCOME}")
+        return Unavailable(f"lost the connection to {self._task.Name} on node {self._task.Node}")
 
     def _interrupt(self, _number: int) -> None:
         """Forward the first Ctrl-C to the command. A second one exits and removes the task."""

@@ -423,6 +423,7 @@ def test_broken_streams_end_with_an_error(swarm: Cluster, follower: Host, fault:
     worker.revive()
 
     assert 0 not in [process.returncode for process in processes], errors
+    assert "its outcome is unknown" in errors[2]
     if fault != "manager":
         assert f"the connection to node {worker.hostname} was lost" in errors[0]
     wait_until(is_reachable, "a new tunnel", 60)

@@ -53,6 +53,7 @@ class SimulatedDaemon:
         self.membership = SwarmMembership()
         self._machine = machine
         self._stop = asyncio.Event()
+        self._has_live_restore = True
         port = create_port(machine.data_root / "api-port.json", process)
         self._context = DaemonContext(
             None, None, process, machine.random.random, self.membership, AccessReplica(), port
@@ -76,8 +77,9 @@ class SimulatedDaemon:
         )
         process.create_task(self._main())
 
-    def terminate(self) -> None:
-        """Act as SIGTERM does, with live restore."""
+    def terminate(self, *, has_live_restore: bool = True) -> None:
+        """Act as SIGTERM does."""
+        self._has_live_restore = has_live_restore
         self.process.call_soon(self._stop.set)
 
     def fail_vital_loop(self) -> None:
@@ -99,8 +101,10 @@ class SimulatedDaemon:
         await resume(self.env)
         failure = await wait_first(self._stop.wait(), self.membership.wait_for_failure())
         if (node := self.membership.node) is not None:
-            await node.pause()
+            await node.pause(stops_tasks=not self._has_live_restore)
             await node.stop()
+        for container in () if self._has_live_restore else self._machine.engine.list_running():
+            self._machine.engine.end(container, 143)
         self._machine.exit_process(self.process, "" if failure is True else failure.message)
 
     async def _describe(self) -> NodeDescription:

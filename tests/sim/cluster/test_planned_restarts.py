@@ -90,7 +90,7 @@ async def test_update_during_a_restart_waits_for_the_node_with_the_volume(cluste
 
 @pytest.mark.parametrize("end", ["drain", "power cut"])
 @simulated(managers=1, workers=1)
-async def test_task_stays_with_its_volume_after_a_crash_of_the_daemon_until(cluster, end):
+async def test_task_stays_with_its_volume_after_a_crash_of_the_daemon(cluster, end):
     await install_on(cluster, cluster["w1"])
     cluster["w1"].daemon.process.kill()
     await asyncio.sleep(60)
@@ -117,6 +117,17 @@ async def test_machine_that_is_switched_off_during_a_restart_gets_no_extra_time(
 
     cluster["w1"].power_off()
     await asyncio.sleep(down_after_s - off_after_s)
+
+    assert await cluster.read_node_state(cluster["w1"]) == "down"
+    assert await wait_until(lambda: list_cache_hosts(cluster) == ["m1"], 4)
+
+
+@simulated(managers=1, workers=1)
+async def test_node_that_stops_its_containers_fails_over_although_its_machine_answers(cluster):
+    await install_on(cluster, cluster["w1"])
+
+    cluster["w1"].daemon.terminate(has_live_restore=False)
+    await asyncio.sleep(13)
 
     assert await cluster.read_node_state(cluster["w1"]) == "down"
     assert await wait_until(lambda: list_cache_hosts(cluster) == ["m1"], 4)
