@@ -24,7 +24,7 @@ from skep.process.manager_exit import EXIT_CODE_REMOVED
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF = Backoff(initial_s=0.1, max_s=30.0)
+_BACKOFF = Backoff(initial_s=0.1, max_s=10.0)
 # The back-off starts over after a manager has run for this long.
 _BACKOFF_RESET_S = 10.0
 _REMOVED_MESSAGE = (

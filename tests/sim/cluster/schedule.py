@@ -9,6 +9,8 @@ from contextlib import suppress
 from skep.process.tasks import wait_first
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import wait_converged
+from tests.sim.cluster.disk import DiskState
+from tests.sim.cluster.disk_rules import check_broken_disk, check_slow_disk
 from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS
 from tests.sim.cluster.machine import Machine
@@ -60,9 +62,14 @@ class Schedule:
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()
         end_s = loop.time() + self._duration_s
-        episodes = self._change_without_faults, self._survive_short_fault, self._survive_many_faults
+        episodes = (
+            self._change_without_faults,
+            self._survive_short_fault,
+            self._survive_disk_fault,
+            self._survive_many_faults,
+        )
         while loop.time() < end_s:
-            await self._random.choices(episodes, weights=(1, 1, 6))[0]()
+            await self._random.choices(episodes, weights=(1, 1, 1, 6))[0]()
             await asyncio.sleep(self._rest_s)
 
     async def _change_without_faults(self) -> None:
@@ -76,6 +83,19 @@ class Schedule:
         with self._oracle.expect(Rule.CONTAINERS_STAY):
             await self._strike(self._random.choice([*SHORT_FAULTS]), _SHORT_FAULT_S)
             await check_recovery(self._cluster, self._oracle)
+            await self._wait_converged()
+
+    async def _survive_disk_fault(self) -> None:
+        cluster, oracle = self._cluster, self._oracle
+        machine = self._random.choice([*cluster.machines, *3 * [cluster.leader]])
+        state = self._random.choice((DiskState.SLOW, DiskState.DEAD, DiskState.HUNG))
+        self._trace.add("schedule", f"a {state} disk", f"on {machine}")
+        with oracle.expect(Rule.CONTAINERS_STAY):
+            if state is DiskState.SLOW:
+                await check_slow_disk(cluster, oracle, machine)
+            else:
+                await check_broken_disk(cluster, oracle, machine, state)
+            await check_recovery(cluster, oracle)
             await self._wait_converged()
 
     async def _survive_many_faults(self) -> None:
