@@ -302,7 +302,8 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.overview": {
         "StatusAdvice": classify("Reason Names Command", Message=MESSAGE),
-        "Finding": classify("Reason Kind Name Command Since After TaskID ServiceID", Message=MESSAGE, Output=LOGS),
+        "Finding": classify("Reason Kind Name Command Since After TaskID ServiceID Stack NodeID", Message=MESSAGE, Output=LOGS),
+        "StatusCheck": classify("Name"),
     },
     "skep.api.types.providers": {
         "JobRule": classify("User Claims"),
