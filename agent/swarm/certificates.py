@@ -53,7 +53,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _ROLES = {CertificateRole.MANAGER: NodeRole.MANAGER, CertificateRole.WORKER: NodeRole.WORKER}
-_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
+_BACKOFF = Backoff(initial_s=0.5, max_s=10.0)
 # The wall clock may jump, so poll it instead of sleeping until the renewal time.
 _POLL_S = 5.0
 _MIN_RENEWAL_INTERVAL_S = 30.0

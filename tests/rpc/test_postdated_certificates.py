@@ -8,7 +8,7 @@ import pytest
 from manager.ca.core.signer import SigningCa
 from manager.ca.local_issuer import LocalIssuer, backdate_certificate
 from skep.api.errors import Unauthenticated, Unavailable
-from skep.pki.certificates import new_csr, to_pem
+from skep.pki.certificates import load_certificate, new_csr, to_pem
 from skep.pki.channels import Credentials
 from skep.pki.handshake_errors import PostdatedManager, diagnose_handshake
 from skep.pki.keys import key_to_pem, new_key
@@ -54,3 +54,12 @@ async def test_manager_with_a_postdated_certificate_is_reached_through_a_backdat
         server.set_trust(server.trust, replace(postdated, chain=chain))
 
         assert await server.call(worker) == WORKER.role
+
+
+def test_root_that_is_rotated_while_the_clock_is_ahead_is_valid_after_its_correction():
+    old, issuer = LocalIssuer().new_root(), LocalIssuer(lambda: datetime.now(UTC) + 80 * DAY)
+
+    new = issuer.new_root(old.certificate).certificate
+
+    for pem in (new, issuer.cross_sign(new, old)):
+        assert load_certificate(pem.encode()).not_valid_before_utc < datetime.now(UTC)
