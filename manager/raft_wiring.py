@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from manager.adapters import ManagerAdapters
+from manager.ca.issuer import Issuer
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
@@ -69,6 +70,7 @@ def create_core(
     credentials: Credentials,
     adapters: ManagerAdapters,
     auto_unlock: AutoUnlock | None,
+    issuer: Issuer,
 ) -> ManagerCore:
     """Create the store and the Raft node."""
 
@@ -93,6 +95,7 @@ def create_core(
         client.reset,
         adapters.prepare_channels,
         clock,
+        issuer,
     )
     storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
     consensus: RaftNode = _create_raft_node(

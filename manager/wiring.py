@@ -154,7 +154,7 @@ async def open_manager(
     )
     try:
         credentials = await state.credentials()
-        core = create_core(state, options, bootstrapped, credentials, adapters, auto_unlock)
+        core = create_core(state, options, bootstrapped, credentials, adapters, auto_unlock, issuer)
         issuer = LocalIssuer(partial(_read_signing_time, core.store.clock))
         return _wire(core, state, bootstrapped, issuer, access, auto_unlock)
     except BaseException:

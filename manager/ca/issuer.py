@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Protocol
 
 from manager.ca.core.signer import SigningCa
@@ -46,6 +47,10 @@ class Issuer(Protocol):
         clock skew, and expires no later than its root.
         Errors:  BadSigningRequest.
         """
+        ...
+
+    def backdate(self, signer: SigningCa, chain: bytes, now: datetime) -> bytes:
+        """Return a chain with the same identity, key and expiry that is already valid at `now`."""
         ...
 
     def digest(self, certificate: str) -> str:

@@ -117,6 +117,17 @@ class LocalIssuer:
         )
         return to_pem(_sign(builder, root, signer.key)) + signer.cross_signed.encode()
 
+    def backdate(self, signer: SigningCa, chain: bytes, now: datetime) -> bytes:
+        """Return a chain with the same identity, key and expiry that is already valid at `now`."""
+        leaf, root = load_certificate(chain), load_certificate(signer.certificate.encode())
+        builder = create_builder(
+            leaf.subject, leaf.public_key(), now - _BACKDATE, leaf.not_valid_after_utc
+        )
+        for extension in leaf.extensions:
+            if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
+                builder = builder.add_extension(extension.value, extension.critical)
+        return to_pem(_sign(builder, root, signer.key)) + signer.cross_signed.encode()
+
     def digest(self, certificate: str) -> str:
         """Return the hex SHA-256 digest of a root certificate, as used in join tokens."""
         return root_digest(to_der(load_certificate(certificate.encode()))).hex()
@@ -128,18 +139,6 @@ class LocalIssuer:
     def has_issued(self, certificate: str, chain: bytes) -> bool:
         """Return whether the root's key signed the first certificate of the chain."""
         return is_issued_by(load_certificate(chain), load_certificate(certificate.encode()))
-
-
-def backdate_certificate(signer: SigningCa, chain: bytes, now: datetime) -> bytes:
-    """Return a chain with the same identity, key and expiry that is already valid at `now`."""
-    leaf, root = load_certificate(chain), load_certificate(signer.certificate.encode())
-    builder = create_builder(
-        leaf.subject, leaf.public_key(), now - _BACKDATE, leaf.not_valid_after_utc
-    )
-    for extension in leaf.extensions:
-        if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
-            builder = builder.add_extension(extension.value, extension.critical)
-    return to_pem(_sign(builder, root, signer.key)) + signer.cross_signed.encode()
 
 
 def _compute_expiry(now: datetime, validity: timedelta, root: x509.Certificate) -> datetime:

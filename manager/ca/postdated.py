@@ -12,7 +12,7 @@ from typing import Final, Never
 
 from manager.ca.core.rotation import request_renewal
 from manager.ca.core.signer import get_signer
-from manager.ca.local_issuer import backdate_certificate
+from manager.ca.issuer import Issuer
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import IssuanceState, Node
@@ -65,13 +65,15 @@ def is_postdated(credentials: Credentials, now: datetime) -> bool:
     return load_certificate(credentials.chain).not_valid_before_utc > now
 
 
-def backdate_credentials(view: View, credentials: Credentials, now: datetime) -> Credentials | None:
+def backdate_credentials(
+    issuer: Issuer, view: View, credentials: Credentials, now: datetime
+) -> Credentials | None:
     """Return a manager's credentials, valid from now on; None if its root cannot sign that."""
     for cluster in view.clusters:
         signer = get_signer(cluster.root)
         start = _read_start(signer.certificate.encode())
         if signer.key and start is not None and start <= now:
-            return replace(credentials, chain=backdate_certificate(signer, credentials.chain, now))
+            return replace(credentials, chain=issuer.backdate(signer, credentials.chain, now))
     return None
 
 

@@ -13,6 +13,7 @@ import structlog
 
 from manager.ca.core.signer import trusted_roots
 from manager.ca.core.tokens import list_join_tokens
+from manager.ca.issuer import Issuer
 from manager.ca.postdated import PostdatedNodes, backdate_credentials, is_postdated
 from manager.server.rpc_auth import AuthInterceptor
 from manager.state.core.errors import LaggedBehind
@@ -101,7 +102,9 @@ class TlsState:
         on_change: Callable[[], Awaitable[None]],
         prepare_channels: PrepareChannels,
         clock: Clock,
+        issuer: Issuer,
     ) -> None:
+        self._issuer = issuer
         self._prepare_channels = prepare_channels
         self._state = state
         self._store = store
@@ -180,7 +183,7 @@ class TlsState:
             return stored
         if not is_postdated(self._credentials, now):
             return self._credentials
-        if backdated := backdate_credentials(self._store.view(), stored, now):
+        if backdated := backdate_credentials(self._issuer, self._store.view(), stored, now):
             log.warning("certificate.backdated")
         return backdated or stored
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from manager.ca.core.signer import SigningCa
-from manager.ca.local_issuer import LocalIssuer, backdate_certificate
+from manager.ca.local_issuer import LocalIssuer
 from skep.api.errors import Unauthenticated, Unavailable
 from skep.pki.certificates import load_certificate, new_csr, to_pem
 from skep.pki.channels import Credentials
@@ -50,7 +50,7 @@ async def test_manager_with_a_postdated_certificate_is_reached_through_a_backdat
         server.set_trust(server.trust, postdated)
         assert isinstance(await diagnose_handshake(server.address, worker, 60), PostdatedManager)
 
-        chain = backdate_certificate(get_signer(root), postdated.chain, datetime.now(UTC))
+        chain = LocalIssuer().backdate(get_signer(root), postdated.chain, datetime.now(UTC))
         server.set_trust(server.trust, replace(postdated, chain=chain))
 
         assert await server.call(worker) == WORKER.role
