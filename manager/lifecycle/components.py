@@ -105,7 +105,8 @@ class ManagerComponents:
     ) -> None:
         """Run until `stop` is set. Calls `serve_api` with the HTTP application once it is ready."""
         try:
-            await self.time_keeper.restore(is_new_cluster=self.options.init)
+            is_new_cluster = self.options.init or self.options.force_new_cluster
+            await self.time_keeper.restore(is_new_cluster=is_new_cluster)
             async with asyncio.TaskGroup() as group:
                 # Start Raft first: it restores the store, which all other components read.
                 tasks = [group.create_task(self.consensus.run())]
