@@ -45,7 +45,8 @@ async def kill_when_hung(directory: Path, api: RuntimeApi, clock: Clock) -> Neve
 
 async def wait_until_idle(sample: Callable[[], process.WorkerSample | None], clock: Clock) -> None:
     """Return once several samples in a row show that the worker neither runs nor tries to."""
-    previous, idle_count = None, 0
+    previous: process.WorkerSample | None = None
+    idle_count = 0
     while idle_count < _IDLE_SAMPLES:
         await clock.sleep(_SAMPLE_INTERVAL_S)
         current = await asyncio.to_thread(sample)
