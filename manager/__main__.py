@@ -9,6 +9,7 @@ Exit code: 0 after a request to stop, 3 after removal from the cluster, 1 otherw
 
 from __future__ import annotations
 
+import errno
 import faulthandler
 import gc
 import os
@@ -70,6 +71,8 @@ def main() -> int:
         uvloop.run(run(parse_init_config(sys.stdin.buffer.read() if has_input else b"")))
     except Exception as error:
         cause = unwrap_group(error)
+        if isinstance(cause, OSError) and cause.errno in (errno.EIO, errno.ENOSPC, errno.EROFS):
+            cause = SkepError(f"the manager cannot use its disk: {cause}")
         if not isinstance(cause, SkepError):
             log.exception("manager.failed")
             cause = SkepError(f"internal error: {type(cause).__name__}: {cause}")

@@ -26,7 +26,7 @@ from engine.containers.teardown import get_runtime, teardown
 from engine.containers.tracker import RETENTION_S, RecentExit, TrackedContainer
 from engine.networks.close_sandbox import publish_disconnect_events
 from engine.runtime.ports.runtime import MonitoredProcess, MonitorExit
-from skep.api.errors import SkepError, Unavailable
+from skep.api.errors import Internal, SkepError, Unavailable
 from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
@@ -126,6 +126,8 @@ async def handle_exit(
             await auto_remove(env, record, durable=False)
         else:
             await env.store.save(record.id)
+    except Internal as error:  # the restart policy applies on a full disk too
+        log.warning("container.exit_not_saved", container_id=record.id, reason=error.message)
     finally:
         exit_recorded.set()
     if will_restart:

@@ -114,3 +114,13 @@ async def test_oom_while_the_daemon_was_down_is_reported_once(daemon: Daemon) ->
         actions.append(restarted.actions())
 
     assert actions == [["oom"], []]
+
+
+async def test_restart_policy_applies_although_the_exit_cannot_be_saved(daemon: Daemon) -> None:
+    container_id = await run_container(daemon, HostConfig(RestartPolicy=RestartPolicy("always")))
+    daemon.machine.records.is_failing = True
+
+    await exit_container(daemon, container_id, 1)
+
+    daemon.machine.records.is_failing = False
+    assert daemon.env.tracker.get_or_create(container_id).restart_task is not None
