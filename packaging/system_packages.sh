@@ -52,6 +52,7 @@ else
     if [ "$purpose" = cluster ]; then need openssl has openssl; fi
 fi
 if [ "$purpose" = chaos ]; then
+    need e2fsprogs has mkfs.ext4
     need gcc has cc
     need libc6-dev test -e /usr/include/time.h
 fi

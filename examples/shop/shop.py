@@ -58,6 +58,8 @@ class Handler(BaseHTTPRequestHandler):
         try:
             with open(f"{UPLOADS}/{number}", "wb") as upload:
                 upload.write(photo)
+                upload.flush()
+                os.fsync(upload.fileno())  # or a power cut could leave a row without its upload
             query(f"insert into orders (number) values ({number})")
             call_redis(f"RPUSH orders {number}")
         except OSError as error:

@@ -4,7 +4,7 @@ import os
 import signal
 from collections.abc import Callable
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from tests.integration.cluster.lan import kill_all, read_cmdline
@@ -20,6 +20,7 @@ class Harm(Enum):
     AT_THE_NODE = auto()
     """Those that enter at the node or need its tasks. Other nodes' gateways use other replicas."""
     BETWEEN_TWO_NODES = auto()
+    EVERYWHERE = auto()
 
 
 @dataclass(frozen=True)
@@ -32,6 +33,9 @@ class Fault:
     restarts:       whether it ends a daemon or a manager.
     harms_for_s:    requests that begin later than this must succeed, even if the fault lasts.
     needs_manager:  whether it cannot happen to a worker.
+    hits_leader:    whether it always happens to the leader.
+    stops_writes:   within 15 s, the finding must appear, and another manager must lead.
+    drops_writes:   whether it loses the writes that were not synced.
     """
 
     cause: Callable
@@ -41,9 +45,13 @@ class Fault:
     restarts: bool = False
     harms_for_s: float = FOREVER
     needs_manager: bool = False
+    hits_leader: bool = False
+    stops_writes: bool = False
+    drops_writes: bool = False
 
 
 _ABSENT = "down|unreachable|disconnected|no session"
+_DAY_S = 86400
 
 
 @contextmanager
@@ -97,6 +105,14 @@ def _kill_gateway(machine, _others, _chance):
 
 
 @contextmanager
+def _stop_gateway(machine, _others, _chance):
+    """Only the daemon heals this fault."""
+    for pid in _list_programs(machine, b"haproxy"):
+        os.kill(pid, signal.SIGSTOP)
+    yield
+
+
+@contextmanager
 def _kill_monitor(machine, _others, chance):
     monitors = _list_programs(machine, b"conmon")
     kill_all(chance.sample(monitors, min(1, len(monitors))))
@@ -108,6 +124,18 @@ def _cut_power(machine, _others, _chance):
     machine.power_off()
     yield
     machine.power_on()
+
+
+@contextmanager
+def _cut_all_power(machine, others, _chance):
+    machines = machine, *others
+    for node in machines:
+        node.cut_off()
+    for node in machines:
+        node.power_off()
+    for node in machines:
+        node.power_on()
+    yield
 
 
 @contextmanager
@@ -165,9 +193,25 @@ def _fill_disk(machine, _others, _chance):
         yield
 
 
+def _hang_disk(machine, _others, _chance):
+    return machine.disk.hung()
+
+
+@contextmanager
+def _kill_disk(machine, _others, _chance):
+    """Only a reboot brings the disk back."""
+    machine.disk.fail()
+    yield
+    machine.power_off()
+    machine.power_on()
+
+
 @contextmanager
 def _jump_clock(machine, _others, chance):
-    machine.set_clock(chance.choice([-7200, -600, 600, 7200]))
+    """15 minutes exceed a deploy's deadline, and after 80 days a certificate is due for renewal."""
+    offset_s = chance.choice([-7200, -600, 900, 7200, 80 * _DAY_S])
+    print(f"    the clock jumps by {offset_s} s", flush=True)
+    machine.set_clock(offset_s)
     yield
     machine.set_clock(0)
 
@@ -181,8 +225,12 @@ FAULTS = {
     "daemon-stopped": Fault(_stop_daemon, Harm.NONE, _ABSENT),
     "manager-stopped": Fault(_stop_manager, Harm.NONE, _ABSENT, FOREVER, needs_manager=True),
     "gateway-killed": Fault(_kill_gateway, Harm.AT_THE_NODE, "", FOREVER),
+    "gateway-stopped": Fault(_stop_gateway, Harm.AT_THE_NODE, "", FOREVER),
     "monitor-killed": Fault(_kill_monitor, Harm.AT_THE_NODE, "", 0),
-    "power-cut": Fault(_cut_power, Harm.AT_THE_NODE, _ABSENT, 0, restarts=True),
+    "power-cut": Fault(_cut_power, Harm.AT_THE_NODE, _ABSENT, 0, restarts=True, drops_writes=True),
+    "all-power-cut": Fault(
+        _cut_all_power, Harm.EVERYWHERE, "", 0, restarts=True, drops_writes=True
+    ),
     "partition": Fault(_partition, Harm.AT_THE_NODE, _ABSENT),
     "one-way-partition": Fault(_cut_one_way, Harm.AT_THE_NODE, _ABSENT),
     "one-link": Fault(_cut_one_link, Harm.BETWEEN_TWO_NODES, "reach", FOREVER),
@@ -194,5 +242,13 @@ FAULTS = {
     "manager-port-blocked": Fault(block("tcp dport 2377"), Harm.NONE, needs_manager=True),
     "slow-link": Fault(_shape_link, Harm.NONE, "", FOREVER),
     "disk-full": Fault(_fill_disk, Harm.AT_THE_NODE, "disk", restarts=True),
+    "disk-hung": Fault(_hang_disk, Harm.AT_THE_NODE, "disk", stops_writes=True),
+    "disk-dead": Fault(
+        _kill_disk, Harm.AT_THE_NODE, "disk", 0, restarts=True, stops_writes=True, drops_writes=True
+    ),
     "clock-jump": Fault(_jump_clock, Harm.NONE, "clock", FOREVER),
+}
+FAULTS |= {
+    f"leader-{name}": replace(FAULTS[name], hits_leader=True)
+    for name in ("disk-hung", "disk-dead", "clock-jump")
 }

@@ -1,25 +1,26 @@
-"""Machines whose disk can fill up, whose clock can jump, and whose power can fail."""
+"""Machines whose disk can fail, whose clock can jump, and whose power can fail."""
 
+import os
+import signal
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.chaos.disks import Disk
 from tests.integration.application.machines import Machine
-from tests.integration.cluster.lan import run
 
 FAKETIME = Path(__file__).parents[2] / "build/clients/faketime/env/lib/libfaketime.so"
-_DISK_MIB = 32 * 1024
 _REFILL_INTERVAL_S = 0.5
 
 
 @dataclass
 class FaultyMachine(Machine):
-    """A machine with its data root in memory, and its daemon's wall clock in a file."""
+    """A machine with its data root on its own disk, and its daemon's wall clock in a file."""
 
     def __post_init__(self):
         super().__post_init__()
-        self.limit_disk(_DISK_MIB)
+        self.disk = Disk(self.root / "disk.img", self.root / "data")
         self.set_clock(0)
 
     @property
@@ -43,18 +44,13 @@ class FaultyMachine(Machine):
 
     @contextmanager
     def full_disk(self):
-        """Keep the disk full, although files may be deleted meanwhile.
-
-        The disk shrinks first, so that filling it takes little memory.
-        """
-        used_mib = int(run("df", "-m", "--output=used", str(self.root / "data")).split()[-1])
-        self._resize_disk(used_mib + 32)
-        self.fill_disk()
+        """Keep the disk full, although files may be deleted meanwhile."""
+        self.disk.fill()
         stop = threading.Event()
 
         def refill():
             while not stop.wait(_REFILL_INTERVAL_S):
-                self.fill_disk()
+                self.disk.fill()
 
         thread = threading.Thread(target=refill)
         thread.start()
@@ -63,18 +59,30 @@ class FaultyMachine(Machine):
         finally:
             stop.set()
             thread.join()
-            self._resize_disk(_DISK_MIB)
-            self.free_disk()
+            self.disk.free()
+
+    def cut_off(self):
+        """Lose the link, halt the processes, and drop the unsynced writes.
+
+        In this order, no peer gets a reset, and no process sees the disk fail. The processes are
+        killed only afterwards, since the end of their mounts would sync the disk.
+        """
+        self.network.unplug(self.number)
+        for pid in self.network.processes(self.number):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
+        self.disk.fail()
 
     def power_off(self):
-        """Unplug the machine first, so that no peer gets a reset; and lose the kernel's state."""
-        self.network.unplug(self.number)
+        """Lose the processes, the unsynced writes and the kernel's state."""
+        self.cut_off()
         super().power_off()
         self.network.replace_host(self.number)
+        self.disk.remount()
+        # ext4 can leave zeros for unsynced appends. Redis then needs `redis-check-aof --fix`.
+        for journal in self.root.glob("data/volumes/*/_data/appendonlydir/*.incr.aof"):
+            os.truncate(journal, len(journal.read_bytes().partition(b"\0")[0]))
 
     def power_on(self):
         self.network.plug(self.number)
         self.start()
-
-    def _resize_disk(self, size_mib):
-        run("mount", "-o", f"remount,size={size_mib}m", str(self.root / "data"))

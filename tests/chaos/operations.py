@@ -49,6 +49,13 @@ class Operator:
         self.shop.run(example("from-compose.md", "first"))
         self.shop.run(_CREATE_CATALOG.format(registry=self.shop.registry.host))
         self.data.set_up()
+        for machine in self.shop.machines:
+            machine.disk.sync()  # unlike the official image, ours runs initdb without a sync
+
+    def requeue_orders(self):
+        """Queue the unshipped orders again: Redis syncs only once a second, unlike PostgreSQL."""
+        if numbers := self.shop.query("select number from orders where shipped is null"):
+            self.shop.run(f"docker exec shop_redis.1 redis-cli RPUSH orders {' '.join(numbers)}")
 
     def set_rebalancing(self, *, is_on):
         change = "--label-add skep.rebalance=auto" if is_on else "--label-rm skep.rebalance"

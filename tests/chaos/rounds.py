@@ -33,8 +33,10 @@ class Round:
         machines, managers = self._shop.machines, self._shop.managers
         leader = leader_of(managers)
         self._victim = chance.choice([*(managers if fault.needs_manager else machines), leader])
+        if fault.hits_leader:
+            self._victim = leader
         self._others = [machine for machine in machines if machine is not self._victim]
-        self._duration_s = chance.choice(_DURATIONS_S)
+        self._duration_s = max(_DURATIONS_S) if fault.hits_leader else chance.choice(_DURATIONS_S)
         self._shop.manager = chance.choice([m for m in managers if m is not self._victim])
         self._waiting_since_s = {}
         self._answers = {}
@@ -69,23 +71,38 @@ class Round:
             self._watch_fault()
             lasted_s = time.monotonic() - self._began_s
         if lasted_s > self._duration_s + 2:
-            print(f"    the fault lasted {lasted_s:.1f} s: `skep status` was slow", flush=True)
+            print(f"    the fault lasted {lasted_s:.1f} s: a boot or status was slow", flush=True)
         self._wait_for("the nodes", self._list_absent_nodes)
         next(steps, None)
         self._wait_for("the application", self._list_wrong_answers)
         self._wait_for("the catalog", self._operator.list_differences)
         self._wait_for("the containers", self._list_orphans)
         self._wait_for("`skep status`", self._list_problems)
+        if self._fault.drops_writes:
+            self._operator.requeue_orders()
         self._shop.check_orders(self._traffic.orders.copy())
         self._check_failures(has_spare=has_spare)
 
     def _watch_fault(self):
+        if self._fault.stops_writes and self._duration_s > _NAMED_AFTER_S:
+            self._check_disk_is_noticed()
+        place = "" if self._fault.harm is Harm.EVERYWHERE else self._victim.hostname
         while time.monotonic() - self._began_s < self._duration_s:
-            self._check_outage_is_named(self._victim.hostname)
+            self._check_outage_is_named(place)
             time.sleep(_POLL_S)
         if self._fault.finding and self._duration_s > _NAMED_AFTER_S:
             patterns = self._victim.hostname, self._fault.finding
             self._require_finding("the fault", self._list_problems(), patterns)
+
+    def _check_disk_is_noticed(self):
+        time.sleep(_NAMED_AFTER_S)
+        hostname = self._victim.hostname
+        try:
+            if self._shop.manager.get(f"/nodes/{hostname}").get("ManagerStatus", {}).get("Leader"):
+                self.violations.append(f"{hostname} still leads after {_NAMED_AFTER_S} s")
+        except SkepError as error:
+            self.violations.append(f"no manager leads after {_NAMED_AFTER_S} s: {error}")
+        self._require_finding("the disk", self._list_problems(), (hostname, self._fault.finding))
 
     def _check_outage_is_named(self, *patterns):
         """Ask `skep status` about a long outage; judge its answer if the outage outlasts it."""
@@ -137,7 +154,7 @@ class Round:
             return True
         if self._fault.harm is Harm.NONE or last_s > self._fault.harms_for_s:
             return False
-        if self._fault.harm is Harm.BETWEEN_TWO_NODES or hostname == self._victim.hostname:
+        if self._fault.harm is not Harm.AT_THE_NODE or hostname == self._victim.hostname:
             return True
         return route is not Route.GATEWAY or not has_spare
 
