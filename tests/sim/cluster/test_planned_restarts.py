@@ -11,8 +11,6 @@ from tests.sim.cluster.oracle import Rule
 from tests.sim.cluster.shop import CACHE
 from tests.sim.cluster.world import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 async def install_on(cluster, machine):
     """Install the application with all its replicas on one machine."""
@@ -30,6 +28,7 @@ def list_cache_hosts(cluster):
     return [machine.name for machine, _ in cluster.list_running(CACHE)]
 
 
+@pytest.mark.slow
 @simulated(managers=3)
 async def test_restarting_leader_stays_up_for_minutes_under_changing_leaders(cluster):
     machine = cluster.leader
@@ -45,6 +44,7 @@ async def test_restarting_leader_stays_up_for_minutes_under_changing_leaders(clu
         await wait_converged(cluster, shop)
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_slow_restart_of_the_only_manager_stops_no_container(cluster):
     shop, oracle = await install_on(cluster, cluster["m1"])
@@ -54,6 +54,7 @@ async def test_slow_restart_of_the_only_manager_stops_no_container(cluster):
         await wait_converged(cluster, shop)
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_restarting_node_outlasts_a_short_cut_and_is_down_after_five_minutes(cluster):
     machine = cluster["w1"]
@@ -89,6 +90,7 @@ async def test_update_during_a_restart_waits_for_the_node_with_the_volume(cluste
 
 
 @pytest.mark.parametrize("end", ["drain", "power cut"])
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_task_stays_with_its_volume_after_a_crash_of_the_daemon(cluster, end):
     await install_on(cluster, cluster["w1"])
@@ -107,6 +109,7 @@ async def test_task_stays_with_its_volume_after_a_crash_of_the_daemon(cluster, e
 
 
 @pytest.mark.parametrize(("off_after_s", "down_after_s"), [(2, 15.5), (60, 72.5)])
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_machine_that_is_switched_off_during_a_restart_gets_no_extra_time(
     cluster, off_after_s, down_after_s
@@ -122,6 +125,7 @@ async def test_machine_that_is_switched_off_during_a_restart_gets_no_extra_time(
     assert await wait_until(lambda: list_cache_hosts(cluster) == ["m1"], 4)
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_node_that_stops_its_containers_fails_over_although_its_machine_answers(cluster):
     await install_on(cluster, cluster["w1"])

@@ -11,8 +11,6 @@ from tests.sim.cluster.oracle import Oracle, Rule
 from tests.sim.cluster.shop import DATABASE, MIGRATION, Shop
 from tests.sim.cluster.world import wait_until
 
-pytestmark = pytest.mark.slow
-
 UNKNOWN = "is unknown"
 
 
@@ -65,6 +63,7 @@ def list_runs(cluster, image):
     return [c for c in containers if c.image == image and (c.is_running or c.exit)]
 
 
+@pytest.mark.slow
 @simulated(managers=3, workers=1)
 async def test_deploy_waits_for_a_migration_whose_daemon_is_away_under_a_new_leader(cluster):
     shop, container = await start_migration(cluster, 50)
@@ -98,6 +97,7 @@ async def test_migration_whose_daemon_is_away_outlasts_drain_replace_and_rollbac
 
 
 @pytest.mark.parametrize("remedy", ["return", "removal"])
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_lost_node_stops_each_deploy_until_its_return_or_removal(cluster, remedy):
     shop, _ = await start_migration(cluster, 500)
@@ -122,6 +122,7 @@ async def test_lost_node_stops_each_deploy_until_its_return_or_removal(cluster, 
     assert await wait_for_result(cluster, shop) == ("deployed", "")
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_removal_of_the_migrations_node_fails_the_deploy_without_a_new_attempt(cluster):
     shop, container = await start_migration(cluster, 500)
@@ -133,6 +134,7 @@ async def test_removal_of_the_migrations_node_fails_the_deploy_without_a_new_att
     assert set(list_runs(cluster, container.image)) <= {container}
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_short_power_cut_fails_the_deploy_before_its_deadline(cluster):
     shop, _ = await start_migration(cluster, 500)
@@ -144,6 +146,7 @@ async def test_short_power_cut_fails_the_deploy_before_its_deadline(cluster):
     assert (state, "a task failed" in reason) == ("rolled_back", True)
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_second_first_deploy_waits_for_the_migration_of_the_removed_service(cluster):
     shop, _ = Shop(cluster), Oracle(cluster, {Rule.ONE_MIGRATION})
@@ -169,6 +172,7 @@ async def test_second_first_deploy_waits_for_the_migration_of_the_removed_servic
 
 
 @pytest.mark.parametrize("overlap", ["skip", "wait"])
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_schedule_goes_on_once_the_lost_node_of_its_run_is_removed(cluster, overlap):
     await start_job(cluster, {"skep.schedule": "*/10 * * * * *", "skep.schedule.overlap": overlap})
@@ -184,6 +188,7 @@ async def test_schedule_goes_on_once_the_lost_node_of_its_run_is_removed(cluster
     assert await wait_until(lambda: cluster.list_running(MIGRATION), 20)
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_run_by_hand_on_a_lost_node_has_an_unknown_outcome_and_is_not_repeated(cluster):
     path = f"/services/{MIGRATION}/job-run"
@@ -205,6 +210,7 @@ async def test_run_by_hand_on_a_lost_node_has_an_unknown_outcome_and_is_not_repe
     assert (await cluster.request("GET", path))["State"] == "complete"
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_other_jobs_move_away_from_a_lost_node(cluster):
     await start_job(cluster, {})
@@ -215,6 +221,7 @@ async def test_other_jobs_move_away_from_a_lost_node(cluster):
     assert await wait_until(lambda: cluster.list_running(MIGRATION), 20)
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_attempt_finishes_on_a_node_that_no_longer_meets_its_constraints(cluster):
     placement = {"Constraints": ["node.labels.busy!=yes"]}
