@@ -1141,6 +1141,7 @@ export interface VolumeOperationStatus {
   Message: string;
   Notes: Array<string>;
   Output: Array<string>;
+  Drains: Array<string>;
   DoneBytes: number;
   TotalBytes: number;
   CreatedAt: string;
