@@ -57,6 +57,20 @@ def wait_until_settled(hosts: Cluster, managers: int) -> None:
         return states == ["ready"] * len(hosts)
 
     wait_until(are_ready, "all nodes to be ready", ELECTION_TIMEOUT_S)
+    wait_for_reports(hosts[0])
+
+
+def wait_for_reports(manager: Host) -> None:
+    """Wait until the leader has a recent report from every node that is not down."""
+
+    def have_reported() -> bool:
+        try:
+            problems = manager.get("/cluster/overview")["Problems"]
+        except SkepError as error:
+            return "page not found" in error.message  # a release before 0.3.0
+        return not any(problem["Reason"] == "node-silent" for problem in problems)
+
+    wait_until(have_reported, "the nodes' reports", ELECTION_TIMEOUT_S)
 
 
 def nodes(manager: Host) -> dict[str, dict[str, Any]]:
