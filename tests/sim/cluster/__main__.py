@@ -12,7 +12,6 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
-from tests.sim.cluster.oracle import DEFAULT_RULES, KNOWN_FAULT, KNOWN_FAULTS, Rule
 from tests.sim.cluster.schedule import DURATION_S, Schedule
 from tests.sim.cluster.world import World
 
@@ -29,15 +28,12 @@ class Outcome(NamedTuple):
 def run_seed(options: argparse.Namespace, seed: int) -> Outcome:
     """Run one seed."""
     world, failure, started_s = World(seed), "", time.process_time()
-    rules = DEFAULT_RULES | {Rule[name] for name in options.check}
     try:
-        world.run(lambda _: Schedule(world, options.duration, rules, options.rest).run())
+        world.run(lambda _: Schedule(world, options.duration, rest_s=options.rest).run())
     except Exception as error:
         failure = "".join(traceback.format_exception(error, limit=-6))
     steps = world.trace.steps
     summary = f"seed {seed}: {len(steps)} steps, trace {world.trace.compute_digest()}"
-    known_faults = sorted({step.details for step in steps if step.event == KNOWN_FAULT})
-    summary += "".join(f", known fault {name}" for name in known_faults)
     if options.trace:
         summary = "\n".join((*map(str, steps), summary))
     gc.collect()
@@ -52,8 +48,6 @@ def _parse_options() -> argparse.Namespace:
     add("--duration", type=float, default=DURATION_S, help="simulated seconds of each, at least")
     add("--rest", type=float, default=0, help="simulated seconds between two episodes")
     add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
-    known = sorted(rule.name for rule in KNOWN_FAULTS)
-    add("--check", action="append", default=[], choices=known, help="fail on a known fault too")
     add("--trace", action="store_true", help="print all steps")
     add("--keep-going", action="store_true", help="do not stop at the first failure")
     return parser.parse_args()

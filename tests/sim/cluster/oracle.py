@@ -16,7 +16,7 @@ _NOTICE_S = 20.0
 
 
 class Rule(StrEnum):
-    """The rules' names. `convergence.py` checks the last two."""
+    """The rules' names. `status.py`, `disk_rules.py` and `convergence.py` check some of them."""
 
     ONE_WRITER = "a database has one writer"
     DATA_STAYS = "a database starts only with all its data"
@@ -34,10 +34,7 @@ class Rule(StrEnum):
     CONVERGES = "the cluster converges once the faults have ended"
 
 
-KNOWN_FAULTS: frozenset[Rule] = frozenset()
-"""The rules that Skep still breaks. A run only notes that, unless it is asked to check them."""
-KNOWN_FAULT = "known fault"
-DEFAULT_RULES = frozenset(Rule) - KNOWN_FAULTS
+DEFAULT_RULES = frozenset(Rule)
 _TEMPORARY_RULES = frozenset({Rule.NO_LOST_REQUEST, Rule.CONTAINERS_STAY})
 
 
@@ -70,8 +67,6 @@ class Oracle:
         """End the run, if the rule is checked now."""
         if rule in self._rules and rule not in self._suspended:
             self._cluster.world.fail(rule, details)
-        elif rule in KNOWN_FAULTS:
-            self._cluster.world.trace.add("oracle", KNOWN_FAULT, rule.name)
 
     def _on_failure(self, machine: Machine, failure: str) -> None:
         if machine.disk.last_fault_s < self._cluster.world.scheduler.now_s - _NOTICE_S:
