@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import time
+from pathlib import Path
 
 from tests.integration.node.node import Node
 from tests.support.waiting import wait_until
@@ -114,18 +115,19 @@ def test_probing_resumes_after_a_daemon_crash(killable_daemon: Node) -> None:
 
 def test_full_exec_root_leaves_the_health_as_it_was(daemon: Node) -> None:
     """With each further page of room, a later step of the probe fails."""
-    check = ("--health-cmd", "true", "--health-interval", "50ms", "--health-retries", "1")
+    check = ("--health-cmd", "until test -e /go; do sleep 0.1; done", "--health-timeout", "1h")
+    check += ("--health-interval", "50ms", "--health-retries", "1")
     container_id = daemon.docker("run", "-d", *check, *SLEEPER).stdout.strip()
-    wait_for_health(daemon, container_id, "healthy")
     execs = daemon.root / "exec/containers" / container_id / "exec"
 
     def count_probes() -> int:
         return len(list_event_actions(daemon, container_id, "exec_start"))
 
-    daemon.docker("pause", container_id)  # the mount must not hide the files of a probe
+    # The first probe waits, so that the mount hides the files of no probe that is starting.
+    wait_until(lambda: any(execs.glob("*/monitor.json")), "the first probe")
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", execs], check=True)
     try:
-        daemon.docker("unpause", container_id)
+        Path(f"/proc/{daemon.inspect(container_id)['State']['Pid']}/root/go").touch()
         for size in ("4k", "8k", "12k", "16k", "1m"):
             subprocess.run(["mount", "-o", f"remount,size={size}", execs], check=True)
             enough = count_probes() + 2
