@@ -6,6 +6,7 @@ import pytest
 
 from skep.client.output.overview import format_overview
 from skep.process.tasks import wait_first
+from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.shop import DATABASE
 from tests.sim.cluster.status import check_recovery, watch_status
@@ -69,3 +70,35 @@ async def test_lost_node_is_one_entry_that_begins_with_its_harm(cluster):
         entries = [line.split()[1] for line in wrong[: wrong.index("")] if line[2] != " "]
         assert entries == [f"node/{home}:"], lines
     assert wrong[2].split()[:2] == ["-", f"service/{DATABASE}:"]
+
+
+@simulated(managers=3)
+async def test_hung_disk_has_its_database_and_its_lost_vote_as_effects(cluster):
+    await install_shop(cluster)
+    ((home, _),) = cluster.list_running(DATABASE)
+
+    home.disk.set_state(DiskState.HUNG)
+    await asyncio.sleep(20)
+
+    problems = (await cluster.read_overview(cluster.leader)).Problems
+    (cause,) = [finding for finding in problems if finding.IsCause]
+    effects = {(f.Name, f.Reason) for f in problems if f.NodeID == cause.NodeID}
+    assert cause.Reason == "disk-hung"
+    assert effects >= {(DATABASE, "tasks-unknown"), ("", "manager-unreachable")}
+
+
+@simulated(managers=1, workers=1)
+async def test_giving_up_data_is_not_suggested_while_its_node_restarts(cluster):
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    await install_shop(cluster)
+    cluster["w1"].daemon.terminate()
+    await asyncio.sleep(5)
+    service = await cluster.request("GET", f"/services/{DATABASE}")
+    service["Spec"]["TaskTemplate"]["ForceUpdate"] = 1
+    target = f"/services/{DATABASE}/update?version={service['Version']['Index']}"
+    await cluster.request("POST", target, service["Spec"])
+    await asyncio.sleep(5)
+
+    tasks = str(await cluster.request("GET", "/tasks"))
+    assert "waits for the volume shop_data" in tasks
+    assert "claim release" not in tasks

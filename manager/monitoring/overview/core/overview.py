@@ -45,6 +45,7 @@ from manager.monitoring.overview.core.recent_changes import RecentChanges
 from manager.monitoring.overview.core.running_tasks import (
     TaskProblems,
     check_task_problems,
+    check_tasks_on_faulty_disks,
     check_traffic,
     group_task_problems,
 )
@@ -226,6 +227,7 @@ def _iter_report_checks(view: View, observed: Observations, now_ns: int) -> _Che
     yield "nodes' problems", partial(check_problems, may_read_messages=may_read_messages)
     yield "the paths between nodes", partial(check_paths, view, reports)
     yield "WireGuard", partial(check_wireguard, view, observed.wireguard, reports)
+    yield "services", partial(check_tasks_on_faulty_disks, view, reports)
     summaries, changes = TaskSummaries(view), RecentChanges(view)
     task_problems = group_task_problems(view, reports)
     for service in view.services.scan():

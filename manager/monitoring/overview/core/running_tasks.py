@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
+from manager.inventory.core.mounts import list_task_mounts
 from manager.monitoring.overview.core.crashes import describe_error
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
-from manager.reporting.finding import format_span
+from manager.reporting.finding import FindingSubject, format_span, suggest_ps_command
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import get_node_name
 from skep.api.types.node_health import HealthReport, TaskFault, TaskProblem
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -18,6 +20,7 @@ from skep.api.types.tasks import OUT_OF_MEMORY, TaskState
 
 TaskProblems: TypeAlias = Sequence[tuple[Task, TaskProblem]]
 
+_DISK_FAULTS: Final = ("disk-failed", "disk-hung")
 _SHORTAGES: Final = {
     TaskFault.VOLUME_FULL: (Level.ERROR, "has no {} left"),
     TaskFault.VOLUME_LOW: (Level.WARNING, "is low on {}"),
@@ -60,6 +63,30 @@ def group_task_problems(
             if task and task.node_id == node_id and task.status.State is TaskState.RUNNING:
                 by_service.setdefault(task.service_id, []).append((task, problem))
     return by_service
+
+
+def check_tasks_on_faulty_disks(
+    view: View, reports: Mapping[str, HealthReport]
+) -> Iterator[Finding]:
+    """Report the services that write to a volume on a node with a dead or hung disk.
+
+    The volume may be on another of the node's disks, so their state is unknown.
+    """
+    for node_id, report in reports.items():
+        if not any(problem.reason in _DISK_FAULTS for problem in report.problems):
+            continue
+        name = get_node_name(view, node_id)
+        writers = filter(_writes_to_volume, view.tasks.by(node=node_id))
+        for service in filter(None, map(view.services.get, {task.service_id for task in writers})):
+            message = f"it has data on {name}, and may be unable to write it"
+            yield FindingSubject("service", service.spec.Name, node_id).report_unknown(
+                Level.WARNING, "tasks-unknown", message, suggest_ps_command(service.spec)
+            )
+
+
+def _writes_to_volume(task: Task) -> bool:
+    is_running = task.status.State is TaskState.RUNNING
+    return is_running and any(mount.is_writable for mount in list_task_mounts(task))
 
 
 def check_task_problems(reporter: ServiceReporter, problems: TaskProblems) -> Iterator[Finding]:

@@ -29,7 +29,13 @@ from manager.state.objects.backup import backup_record_id
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_disconnected, is_down_but_serving, is_lost, is_up
+from manager.state.queries.node_status import (
+    is_disconnected,
+    is_down_but_serving,
+    is_expected_to_reconnect,
+    is_lost,
+    is_up,
+)
 from manager.state.queries.targets import is_live_task, is_target
 from manager.state.queries.volume_operations import find_hold
 from skep.api.types.claims import describe_data
@@ -122,6 +128,8 @@ def _explain_pinned(
             f"`skep claim move {names} NODE` if NODE has the data, "
             f"or `skep claim release {names}` to start without it"
         )
+    if is_expected_to_reconnect(node) and node.spec.Availability == NodeAvailability.ACTIVE:
+        return message  # the node is not known to be lost, so giving up its data is bad advice
     # Keep the 0.3.0 message for stateful services unchanged, since scripts may match on it.
     has_only_slot_claims = not consumer.has_auto_claims and not any(c.source for c in claims)
     is_unchanged = has_only_slot_claims and (is_up(node) or not recovery)
