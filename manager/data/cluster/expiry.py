@@ -28,7 +28,9 @@ async def forget_expired(run: OperationRun, repository: Repository, node_id: str
     own = select_own(snapshots, get_writer_id(view))
     settings, record = find_backup_settings(view, CLUSTER_STATE), find_record(view)
     last_good_id = record.last_good.snapshot_id if record and record.last_good else ""
-    ids = list_expired_ids(own, settings.retention, settings.zone, last_good_id, now_ns=run.store.now_ns())
+    ids = list_expired_ids(
+        own, settings.retention, settings.zone, last_good_id, now_ns=run.store.now_ns()
+    )
     for start in range(0, len(ids), _MAX_IDS_PER_STEP):
         step = ForgetClusterSnapshots(Repository=access, IDs=ids[start:][:_MAX_IDS_PER_STEP])
         await run.step(node_id, step, StepDone)

@@ -22,7 +22,12 @@ def map_reusable_images(snapshots: Sequence[ClusterSnapshot]) -> dict[str, str]:
 
 
 def list_expired_ids(
-    snapshots: Sequence[ClusterSnapshot], retention: Retention, zone: str, last_good_id: str = "", *, now_ns: int
+    snapshots: Sequence[ClusterSnapshot],
+    retention: Retention,
+    zone: str,
+    last_good_id: str = "",
+    *,
+    now_ns: int,
 ) -> list[str]:
     """Return the states that no rule keeps, and then the images that no kept state names.
 

@@ -8,10 +8,10 @@ from msgspec import Struct, structs
 
 from manager.clock.core.steps import plan_rewind, postpone_deadlines
 from manager.clock.core.stored_times import STORED_TIMES
-from manager.state.core.codec import FieldReader
-from manager.state.core.entry import EntryBuilder, EntryLimits
 from manager.state.core.apply import apply
+from manager.state.core.codec import FieldReader
 from manager.state.core.command import decode_command
+from manager.state.core.entry import EntryBuilder, EntryLimits
 from manager.state.core.query import View
 from manager.state.core.state import empty_state
 from manager.state.core.tables import TABLES
@@ -74,7 +74,13 @@ def test_rewind_keeps_the_order_of_events_and_the_length_of_delays():
 
 @pytest.mark.parametrize("schema", [4, 5])
 def test_rewind_gives_a_token_its_intended_lifetime_once(schema):
-    token = Credential(ID="t", Kind=CredentialKind.CERTIFICATE, UserID="u", Created=FUTURE // S, Expires=FUTURE // S + 60)
+    token = Credential(
+        ID="t",
+        Kind=CredentialKind.CERTIFICATE,
+        UserID="u",
+        Created=FUTURE // S,
+        Expires=FUTURE // S + 60,
+    )
     stored = StoredCredential(id="t", credential=token)
 
     view = rewind(commit(create_state(schema), FUTURE, lambda tx: tx.credentials.create(stored)))
