@@ -102,3 +102,22 @@ async def test_giving_up_data_is_not_suggested_while_its_node_restarts(cluster):
     tasks = str(await cluster.request("GET", "/tasks"))
     assert "waits for the volume shop_data" in tasks
     assert "claim release" not in tasks
+
+
+@simulated(managers=1, workers=1)
+async def test_database_that_died_with_its_disk_is_not_blamed_on_a_rotation(cluster):
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    shop, _ = await install_shop(cluster)
+    await shop.rotate_secret()
+    await asyncio.sleep(40)
+    ((home, container),) = cluster.list_running(DATABASE)
+
+    home.disk.set_state(DiskState.DEAD)
+    home.engine.end(container, 1)
+    await asyncio.sleep(20)
+
+    problems = (await cluster.read_overview()).Problems
+    (finding,) = [finding for finding in problems if finding.Name == DATABASE]
+    assert finding.NodeID == home.node.node_id
+    assert finding.After.startswith("the disk fault of node w1")
+    assert "which cannot write to its disk" in finding.Message

@@ -22,7 +22,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_unreachable, is_up, may_get_traffic
+from manager.state.queries.node_status import has_disk_fault, is_unreachable, is_up, may_get_traffic
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.secret_versions import T, get_kind_name, get_original_name, list_versions
 from manager.state.queries.stacks import list_revisions, list_services
@@ -39,6 +39,7 @@ WINDOW_NS: Final = 15 * MINUTE_NS
 
 _MAX_STACK_CHANGES: Final = 200
 _MAX_TASKS: Final = 500
+_DISK_NOTICE_NS: Final = 15 * SECOND_NS
 _ACTIVE_DEPLOY_STATES: Final = (DeployState.DEPLOYING, DeployState.PAUSED, DeployState.ROLLING_BACK)
 
 
@@ -250,6 +251,10 @@ def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:
     """Yield the events of a node that have affected one of its tasks."""
     if TaskReason.NODE_RESTARTED in task.reasons:
         yield task.ended_ns, "restart"
+    if has_disk_fault(node):  # a task may fail before the node's probe does
+        began_ns = node.offline_since_ns - _DISK_NOTICE_NS
+        if task.running_ns and (not task.ended_ns or task.ended_ns >= began_ns):
+            yield node.offline_since_ns, "disk fault"
     events = [(loss_ns, "loss")] if (loss_ns := get_loss_ns(node)) else []
     events += [(node.drain.started_ns, "drain")] if node.drain else []
     for time_ns, event in events:

@@ -52,6 +52,7 @@ from manager.state.queries.node_status import is_up
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
 from skep.api.labels.table.services import MAY_EXIT, SCHEDULE
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.nodes import NodeState
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -223,10 +224,14 @@ def _find_last_run(tasks: list[Task]) -> Task | None:
 
 
 def _find_absent_node_id(view: View, slots: list[list[Task]]) -> str:
-    """Return a node that is not ready, and has the last task of an unfilled slot; "" if none."""
-    tasks = (task for tasks in slots for task in (tasks[-1], _find_last_run(tasks)))
-    nodes = (view.nodes.get(task.node_id) for task in tasks if task and not task.ended_ns)
-    return next((node.id for node in nodes if node and node.status.State != NodeState.READY), "")
+    """Return a node that is not ready, and has an unfilled slot's last task or data; "" if none."""
+    for tasks in slots:
+        waits_for_data = TaskReason.WAITS_FOR_DATA in tasks[-1].reasons
+        for task in filter(None, (tasks[-1], _find_last_run(tasks))):
+            node = view.nodes.get(task.node_id) if waits_for_data or not task.ended_ns else None
+            if node is not None and node.status.State != NodeState.READY:
+                return node.id
+    return ""
 
 
 def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> list[Task]:

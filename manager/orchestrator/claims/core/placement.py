@@ -30,6 +30,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import (
+    has_disk_fault,
     is_disconnected,
     is_down_but_serving,
     is_expected_to_reconnect,
@@ -141,6 +142,8 @@ def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
     names = " ".join(claim.name for claim in claims)
     if node.spec.Availability != NodeAvailability.ACTIVE:
         first = f"use `skep node activate {node.display_name}`"
+    elif has_disk_fault(node):
+        first = "repair the disk, or free some space"
     elif node.status.State != NodeState.READY:
         first = "bring the node back"
     else:
@@ -286,6 +289,8 @@ def _describe_unavailability(node: Node | None) -> str:
 def _describe_state(node: Node) -> str:
     if is_disconnected(node) or is_lost(node):
         return "has lost its connection to the leader"
+    if has_disk_fault(node):
+        return "cannot write to its disk"
     if node.status.State == NodeState.DISCONNECTED:
         return "takes no new tasks while its daemon restarts or its disk is full"
     if node.status.State == NodeState.UNKNOWN:
