@@ -82,7 +82,7 @@ class SilentNodes:
             age = format_span(round((self._now_s - evidence.received_s) * SECOND_NS))
             return f"its last report is {age} old"
         if has_session(node):
-            return "it is connected, but has not finished the checks of itself and its tasks"
+            return "it is connected, but has not finished its checks"
         return "it has not reported to this leader"
 
 

@@ -143,7 +143,7 @@ def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
     if node.spec.Availability != NodeAvailability.ACTIVE:
         first = f"use `skep node activate {node.display_name}`"
     elif has_disk_fault(node):
-        first = "repair the disk, or free some space"
+        first = "repair the disk"
     elif node.status.State != NodeState.READY:
         first = "bring the node back"
     else:
@@ -151,6 +151,11 @@ def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
     volumes = [source for claim in claims for source in claim.volumes]
     if not volumes or any(source.startswith("/") for source in volumes):
         second = f"copy the data to NODE, and use `skep claim move {names} NODE`"
+    elif has_disk_fault(node):
+        second = (
+            f"if it is only full, use `skep volume move {volumes[0]} NODE`; or switch the node "
+            f"off, and use `skep node recover {node.display_name}`"
+        )
     elif is_up(node):
         second = f"use `skep volume move {volumes[0]} NODE`"
     else:
