@@ -2,9 +2,12 @@
 
 import asyncio
 
+from manager.orchestrator.drain.core.status import describe_drain
+from skep.api.types.tasks import TaskState
 from tests.sim.cluster import faults
 from tests.sim.cluster.engine import CRASHING, MISSING
-from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.harness import install_shop, simulated
+from tests.sim.cluster.shop import DATABASE
 from tests.sim.cluster.world import wait_until
 
 SECOND_NS = 10**9
@@ -110,3 +113,20 @@ async def test_crash_loop_leaves_a_bounded_history_of_tasks_and_containers(clust
     assert len(tasks) <= 6
     assert len(cluster["m1"].engine.containers) <= 7
     assert "task: non-zero exit (1)" in {task["Status"].get("Err") for task in tasks}
+
+
+@simulated(managers=1, workers=1)
+async def test_drain_names_a_task_that_needs_the_node_before_the_scheduler_has_seen_it(cluster):
+    await install_shop(cluster)
+    ((home, container),) = cluster.list_running(DATABASE)
+    get_view = cluster.leader.manager.components.store.view
+
+    await cluster.update_node(home, Availability="drain")
+    assert await wait_until(
+        lambda: get_view().tasks.require(container.task_id).desired_state > TaskState.RUNNING,
+        5,
+        step_s=0.001,
+    )
+
+    status = describe_drain(get_view(), get_view().nodes.require(home.node.node_id))
+    assert [task.Name for task in status.PendingTasks] == [f"{DATABASE}.1"]

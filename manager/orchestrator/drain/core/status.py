@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.labels import is_stateful_task
-from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.claims.core.placement import explain_pending, pin_to_claim
 from manager.orchestrator.core.overlap import explain_stop_first
 from manager.orchestrator.drain.core.images import describe_images, list_awaited_images
 from manager.orchestrator.drain.core.lifecycle import (
@@ -59,7 +59,9 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
         Images=[*describe_images(view, node)],
         WaitingServices=_list_waiting_services(view, node, tasks),
         PendingTasks=[
-            _to_drain_task(task, task.status.Err) for task in _list_unschedulable(view, node, tasks)
+            _to_drain_task(task, reason)
+            for task in _list_replacements(view, node, tasks)
+            if (reason := _explain_unschedulable(view, node, task))
         ],
     )
 
@@ -160,20 +162,29 @@ def _list_waiting_services(view: View, node: Node, tasks: list[Task]) -> list[st
     )
 
 
-def _list_unschedulable(view: View, node: Node, tasks: list[Task]) -> list[Task]:
-    """Return the unschedulable replacements in slots whose old task has been told to stop."""
+def _explain_unschedulable(view: View, node: Node, task: Task) -> str:
+    """Return why a replacement finds no node; "" if it may find one."""
+    if is_refused_by_scheduler(task):
+        return task.status.Err
+    # The old task may stop, and so end the drain, before the scheduler has seen the new one.
+    pending = replace(task, status=TaskStatus(State=TaskState.PENDING))
+    is_bound = not task.node_id and pin_to_claim(view, pending).node_id == node.id
+    return explain_pending(view, pending, "") if is_bound else ""
+
+
+def _list_replacements(view: View, node: Node, tasks: list[Task]) -> list[Task]:
+    """Return the replacements in slots whose old task has been told to stop."""
     stopped_slots: dict[str, bool] = {}
     for task in filter(lambda task: task.slot, tasks):
         key = slot_key(task.service_id, task.slot)
         is_stopped = task.desired_state > TaskState.COMPLETE
         stopped_slots[key] = stopped_slots.get(key, True) and is_stopped
-    unschedulable = (
+    replacements = (
         task
         for key, is_stopped in stopped_slots.items()
         for task in view.tasks.by(slot=key)
         if is_stopped
         and task.drained_node_id == node.id
         and task.desired_state <= TaskState.COMPLETE
-        and is_refused_by_scheduler(task)
     )
-    return sorted(unschedulable, key=lambda task: task.name)
+    return sorted(replacements, key=lambda task: task.name)
