@@ -16,7 +16,7 @@ from tests.sim.cluster.world import Violation
 
 _TIMEOUT_S = 600.0
 _OPERATOR_DELAY_S = 45.0
-_NEEDS_OPERATOR = ("update-paused",)
+NEEDS_OPERATOR = ("update-paused",)
 _LEADER_LOOP = "schedule"
 _FIRST_PAUSE_S, _PAUSE_GROWTH = 2.0, 1.15
 
@@ -38,7 +38,7 @@ async def _deploy_if_asked(cluster: Cluster, shop: Shop) -> None:
     """Act as an operator does when status reports an update that has given up."""
     with suppress(ApiError):
         overview = await cluster.read_overview()
-        if any(finding.Reason in _NEEDS_OPERATOR for finding in overview.Problems):
+        if any(finding.Reason in NEEDS_OPERATOR for finding in overview.Problems):
             await shop.deploy()
 
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from skep.api.types.overview import Finding, FindingLevel
 from tests.sim.cluster.cluster import ApiError, Cluster
+from tests.sim.cluster.convergence import NEEDS_OPERATOR
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.oracle import Oracle, Rule
 from tests.sim.cluster.shop import CACHE, DATABASE, PORT, WEB
@@ -51,7 +52,8 @@ async def check_recovery(
 ) -> None:
     """Check that status has no present problem 30 s from now. Call it when the faults end.
 
-    A broken release is a fault that has not ended, so its stack may still have problems.
+    A broken release is a fault that has not ended, so its stack may still have problems. An update
+    that has paused after a failure rightly stays an error until the user acts.
     """
     await asyncio.sleep(_RECOVERY_S)
     try:
@@ -60,7 +62,8 @@ async def check_recovery(
         oracle.report(Rule.STATUS_RECOVERS, f"status fails: {error}")
         return
     for problem in problems:
-        if not _is_record(problem) and not (has_broken_release and problem.Name in (WEB, "shop")):
+        is_of_release = has_broken_release and problem.Name in (WEB, "shop")
+        if not (_is_record(problem) or is_of_release or problem.Reason in NEEDS_OPERATOR):
             details = f"{problem.Level} {problem.Reason} {problem.Name}: {problem.Message}"
             oracle.report(Rule.STATUS_RECOVERS, details)
 
