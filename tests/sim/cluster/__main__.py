@@ -12,6 +12,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
+from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.schedule import DURATION_S, Schedule
 from tests.sim.cluster.world import World
 
@@ -29,7 +30,11 @@ def run_seed(options: argparse.Namespace, seed: int) -> Outcome:
     """Run one seed."""
     world, failure, started_s = World(seed), "", time.process_time()
     try:
-        world.run(lambda _: Schedule(world, options.duration, rest_s=options.rest).run())
+        world.run(
+            lambda _: Schedule(
+                world, options.duration, rest_s=options.rest, faults=options.fault
+            ).run()
+        )
     except Exception as error:
         failure = "".join(traceback.format_exception(error, limit=-6))
     steps = world.trace.steps
@@ -48,6 +53,7 @@ def _parse_options() -> argparse.Namespace:
     add("--duration", type=float, default=DURATION_S, help="simulated seconds of each, at least")
     add("--rest", type=float, default=0, help="simulated seconds between two episodes")
     add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
+    add("--fault", action="append", default=[], choices=FAULTS, help="overlap only these faults")
     add("--trace", action="store_true", help="print all steps")
     add("--keep-going", action="store_true", help="do not stop at the first failure")
     return parser.parse_args()

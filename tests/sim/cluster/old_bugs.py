@@ -60,8 +60,8 @@ OLD_BUGS = {
     # A manager that had missed a node's promotion refused that node as its leader.
     "missed-promotion": OldBug(
         "manager/server/tls_identity.py",
-        "return not last or valid_from",
-        "return True or valid_from",
+        "return valid_from <=",
+        "return True or valid_from <=",
     ),
 }
 

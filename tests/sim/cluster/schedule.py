@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from skep.process.tasks import wait_first
@@ -33,6 +33,7 @@ class Schedule:
     """Installs the application on a new cluster, and runs episodes for at least `duration_s`.
 
     rest_s:  the time between two episodes.
+    faults:  the kinds of faults that may overlap; by default, a few random ones in each episode.
     """
 
     def __init__(
@@ -41,11 +42,13 @@ class Schedule:
         duration_s: float = DURATION_S,
         rules: Collection[Rule] = DEFAULT_RULES,
         rest_s: float = 0,
+        faults: Sequence[str] = (),
     ) -> None:
         self._random = world.random
         self._trace = world.trace
         self._duration_s = duration_s
         self._rest_s = rest_s
+        self._faults = faults
         self._cluster = Cluster(world)
         self._shop = Shop(self._cluster)
         self._oracle = Oracle(self._cluster, rules)
@@ -102,7 +105,7 @@ class Schedule:
         """Let commands and a few kinds of faults overlap."""
         self._trace.add("schedule", "many faults")
         random = self._random
-        kinds = random.sample([*FAULTS], random.randint(1, 4))
+        kinds = self._faults or random.sample([*FAULTS], random.randint(1, 4))
         async with asyncio.TaskGroup() as group:
             for _ in range(random.randint(3, 10)):
                 if random.random() < 0.35:

@@ -33,7 +33,7 @@ def test_one_seed_gives_one_trace(first_seeds):
 
 @pytest.mark.slow
 def test_failure_names_its_rule_its_seed_and_its_last_steps():
-    result = run_seeds("tests.sim.cluster.old_bugs", "optional-loop", "--seeds", "100")
+    result = run_seeds("tests.sim.cluster.old_bugs", "optional-loop", "--fault", "fail loop")
 
     assert result.returncode == 1
     assert Rule.PROCESSES_STAY in result.stdout
