@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import ctypes
+import threading
 from contextlib import closing
 
 from skep.api.errors import Internal
 
+# All contexts share the library's cache of interfaces, so concurrent calls corrupt the heap.
+_LIBRARY_LOCK = threading.Lock()
 _OUTPUT_JSON = 1 << 4
 ENOENT_TEXT = "No such file or directory"
 
@@ -43,24 +46,28 @@ class NftContext:
         library.nft_run_cmd_from_buffer.argtypes = [ctypes.c_void_p, ctypes.c_char_p]
         library.nft_ctx_output_set_flags.argtypes = [ctypes.c_void_p, ctypes.c_uint]
         self._library = library
-        self._context = library.nft_ctx_new(0)
+        with _LIBRARY_LOCK:
+            self._context = library.nft_ctx_new(0)
         library.nft_ctx_buffer_output(self._context)
         library.nft_ctx_buffer_error(self._context)
 
     def close(self) -> None:
         """Free the context and its socket."""
-        self._library.nft_ctx_free(self._context)
+        with _LIBRARY_LOCK:
+            self._library.nft_ctx_free(self._context)
 
     def run(self, script: str, *, as_json: bool = False) -> str:
         """Run one transaction and return its output. Errors: FirewallFailed."""
         library, context = self._library, self._context
         library.nft_ctx_output_set_flags(context, _OUTPUT_JSON if as_json else 0)
-        status = library.nft_run_cmd_from_buffer(context, script.encode())
+        with _LIBRARY_LOCK:
+            status = library.nft_run_cmd_from_buffer(context, script.encode())
         output = (library.nft_ctx_get_output_buffer(context) or b"").decode(errors="replace")
         errors = (library.nft_ctx_get_error_buffer(context) or b"").decode(errors="replace")
         # The context keeps a cache of 0.5 MB per table, which is stale after the transaction.
         # Run an empty script to free it.
-        library.nft_run_cmd_from_buffer(context, b"")
+        with _LIBRARY_LOCK:
+            library.nft_run_cmd_from_buffer(context, b"")
         if status:
             # Report only the first error: its message and the offending line.
             first_error_lines = " ".join(errors.split("Error: ")[1:2]).split("\n")[0:2]
