@@ -79,6 +79,8 @@ echo "left: $(
 
 
 def run_on_fresh_machine(script: str, home: Path) -> str:
+    # The nodes' logs end with the machine, so a script that fails prints them.
+    script = f"trap '[ $? = 0 ] || tail -n 40 /var/lib/skep-cluster/*.log' EXIT\n{script}"
     result = subprocess.run(
         fresh_machine.command(script), cwd=ROOT, env=fresh_machine.environment(home),
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
