@@ -60,7 +60,11 @@ def read_process_state(pid: int) -> str:
 async def until(
     condition: Callable[[], object], what: str = "the condition", timeout_s: float = 60.0
 ) -> None:
-    """Let other tasks run until a function, plain or async, returns a true value."""
+    """Let other tasks run until a function, plain or async, returns a true value.
+
+    The tasks that are ready then run too. On a busy machine, a poll can fall between a task's
+    visible step and its next sleep, which would miss the test's next advance of a fake clock.
+    """
     interval_s = 0.001
     try:
         async with asyncio.timeout(timeout_s * TIMEOUT_SCALE):
@@ -69,6 +73,7 @@ async def until(
                 interval_s = min(1.1 * interval_s, 0.02)
     except TimeoutError as error:
         raise AssertionError(f"timed out waiting for {what}") from error
+    await run_ready_tasks()
 
 
 async def step_until(condition: Callable[[], object], what: str = "the condition") -> None:
