@@ -9,7 +9,7 @@ from contextlib import closing
 from skep.api.errors import Internal
 
 # All contexts share the library's cache of interfaces, so concurrent calls corrupt the heap.
-_LIBRARY_LOCK = threading.Lock()
+_LIBRARY_LOCK = threading.RLock()
 _OUTPUT_JSON = 1 << 4
 ENOENT_TEXT = "No such file or directory"
 
@@ -52,7 +52,16 @@ class NftContext:
         library.nft_ctx_buffer_error(self._context)
 
     def close(self) -> None:
-        """Free the context and its socket."""
+        """Free the context and its socket, without waiting for another context's transaction."""
+        if not _LIBRARY_LOCK.acquire(blocking=False):
+            threading.Thread(target=self._free, name="nft-close").start()
+            return
+        try:
+            self._free()
+        finally:
+            _LIBRARY_LOCK.release()
+
+    def _free(self) -> None:
         with _LIBRARY_LOCK:
             self._library.nft_ctx_free(self._context)
 

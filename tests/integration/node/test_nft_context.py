@@ -10,7 +10,12 @@ from engine.networks.adapters.nft_context import NftContext
 
 def list_rules(_):
     context = NftContext()
-    return {context.run("list ruleset") for _ in range(3000)}
+    rules = set()
+    for number in range(3000):
+        rules.add(context.run("list ruleset"))
+        if number % 100 == 0:
+            NftContext().close()
+    return rules
 
 NftContext().run("table inet t { chain c { iif lo accept; }; }")
 with ThreadPoolExecutor(4) as pool:
