@@ -246,7 +246,7 @@ def _explain_unplaceable(
         names = ", ".join(consumer.name for consumer in group)
         return (
             f"it shares data that is on {node.display_name}, which the constraints of "
-            f"{names} do not all allow: {suggest_remedy(node, claims)}"
+            f"{names} do not all allow: {suggest_remedy(tx, node, claims)}"
         )
     if not any(needs_claim(tx, consumer, mount) for consumer in group for mount in consumer.mounts):
         return ""

@@ -134,10 +134,10 @@ def _explain_pinned(
     # Keep the 0.3.0 message for stateful services unchanged, since scripts may match on it.
     has_only_slot_claims = not consumer.has_auto_claims and not any(c.source for c in claims)
     is_unchanged = has_only_slot_claims and (is_up(node) or not recovery)
-    return message if is_unchanged else f"{message}: {suggest_remedy(node, claims)}"
+    return message if is_unchanged else f"{message}: {suggest_remedy(state, node, claims)}"
 
 
-def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
+def suggest_remedy(state: State, node: Node, claims: Sequence[Claim]) -> str:
     """Return advice on how to get the tasks of these claims running again."""
     names = " ".join(claim.name for claim in claims)
     if node.spec.Availability != NodeAvailability.ACTIVE:
@@ -149,13 +149,14 @@ def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
     else:
         first = "make room on the node, or change the service's placement"
     volumes = [source for claim in claims for source in claim.volumes]
-    if not volumes or any(source.startswith("/") for source in volumes):
+    has_backup = _has_backup(state, claims)
+    is_movable = volumes and not any(source.startswith("/") for source in volumes)
+    if not is_movable or not (is_up(node) or has_backup):
         second = f"copy the data to NODE, and use `skep claim move {names} NODE`"
     elif has_disk_fault(node):
-        second = (
-            f"if it is only full, use `skep volume move {volumes[0]} NODE`; or switch the node "
-            f"off, and use `skep node recover {node.display_name}`"
-        )
+        second = f"if it is only full, use `skep volume move {volumes[0]} NODE`"
+        if has_backup:
+            second += f"; or switch the node off, and use `skep node recover {node.display_name}`"
     elif is_up(node):
         second = f"use `skep volume move {volumes[0]} NODE`"
     else:

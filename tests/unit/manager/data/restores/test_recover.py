@@ -266,8 +266,12 @@ def test_recovery_does_not_advise_the_snapshot_of_another_scope(world) -> None:
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
-def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_removed) -> None:
-    home = world.run(app("db", PG, labels=STATEFUL), Defaults=StackDefaults.V0_3)
+@pytest.mark.parametrize("is_stateful", [False, True])
+def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_stateful, is_removed):
+    if is_stateful:
+        home = world.run(app("db", PG, labels=STATEFUL), Defaults=StackDefaults.V0_3)
+    else:
+        home = world.run(app("db", PG))
     world.lose(home)
     if is_removed:
         world.call(remove_node(world.env, home, force=True))
