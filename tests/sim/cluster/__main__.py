@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.schedule import DURATION_S, Schedule
+from tests.sim.cluster.status import LATE_EVENT
 from tests.sim.cluster.world import World
 
 
@@ -39,6 +40,8 @@ def run_seed(options: argparse.Namespace, seed: int) -> Outcome:
         failure = "".join(traceback.format_exception(error, limit=-6))
     steps = world.trace.steps
     summary = f"seed {seed}: {len(steps)} steps, trace {world.trace.compute_digest()}"
+    if late := sorted({step.details for step in steps if step.event == LATE_EVENT}):
+        summary += f" ({LATE_EVENT} 30 s after the faults: {', '.join(late)})"
     if options.trace:
         summary = "\n".join((*map(str, steps), summary))
     gc.collect()

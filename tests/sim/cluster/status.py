@@ -7,6 +7,7 @@ import math
 from collections.abc import Iterator
 from contextlib import suppress
 
+from manager.orchestrator.core.crash_loops import STABLE_NS
 from skep.api.types.overview import Finding, FindingLevel
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import NEEDS_OPERATOR
@@ -14,8 +15,10 @@ from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.oracle import Oracle, Rule
 from tests.sim.cluster.shop import CACHE, DATABASE, PORT, WEB
 
+LATE_EVENT = "still in status"
 _NOTICE_S = 10.0
 _RECOVERY_S = 30.0
+_CRASH_LOOP_S = STABLE_NS / 1e9
 _INTERVAL_S = 1.0
 _BROKEN_DISKS = (DiskState.FULL, DiskState.DEAD, DiskState.HUNG)
 # These warnings record a past event, and stay by design for minutes or until the user acts.
@@ -53,19 +56,25 @@ async def check_recovery(
     """Check that status has no present problem 30 s from now. Call it when the faults end.
 
     A broken release is a fault that has not ended, so its stack may still have problems. An update
-    that has paused after a failure rightly stays an error until the user acts.
+    that has paused after a failure rightly stays an error until the user acts. A crash loop stays
+    one until its task has outlasted those that crashed. The trace records each of these exceptions.
     """
-    await asyncio.sleep(_RECOVERY_S)
-    try:
-        problems = (await cluster.read_overview()).Problems
-    except ApiError as error:
-        oracle.report(Rule.STATUS_RECOVERS, f"status fails: {error}")
-        return
+    for _ in range(math.ceil(_CRASH_LOOP_S / _RECOVERY_S)):
+        await asyncio.sleep(_RECOVERY_S)
+        try:
+            problems = (await cluster.read_overview()).Problems
+        except ApiError as error:
+            oracle.report(Rule.STATUS_RECOVERS, f"status fails: {error}")
+            return
+        problems = [p for p in problems if not (has_broken_release and p.Name in (WEB, "shop"))]
+        for problem in problems:
+            cluster.world.trace.add("oracle", LATE_EVENT, f"{problem.Level} {problem.Reason}")
+        problems = [p for p in problems if not (_is_record(p) or p.Reason in NEEDS_OPERATOR)]
+        if {problem.Reason for problem in problems} != {"crash-loop"}:
+            break
     for problem in problems:
-        is_of_release = has_broken_release and problem.Name in (WEB, "shop")
-        if not (_is_record(problem) or is_of_release or problem.Reason in NEEDS_OPERATOR):
-            details = f"{problem.Level} {problem.Reason} {problem.Name}: {problem.Message}"
-            oracle.report(Rule.STATUS_RECOVERS, details)
+        details = f"{problem.Level} {problem.Reason} {problem.Name}: {problem.Message}"
+        oracle.report(Rule.STATUS_RECOVERS, details)
 
 
 def _is_record(finding: Finding) -> bool:
