@@ -26,6 +26,8 @@ T = TypeVar("T")
 _CHECK_INTERVAL_S: Final = 7.0
 _RECHECK_INTERVAL_S: Final = 2.0  # shorter, so that a problem clears soon after it is fixed
 _CHECK_TIMEOUT_S: Final = 10.0
+# A check that waits for a blocked thread outlasts its time-out, and holds up the others.
+_MAX_RESULT_AGE_S: Final = 30.0
 
 _MAX_OFFSET_S: Final = 10.0
 _MIN_OFFSET_CHANGE_RATIO: Final = 0.1
@@ -81,7 +83,7 @@ class HealthMonitor:
         self._probes: dict[str, Callable[[], Awaitable[Iterable[BrokenPath]]]] = {}
         self._checks: dict[str, Callable[[], Awaitable[Iterable[NodeProblem]]]] = {}
         self._check_results: dict[str, Iterable[NodeProblem]] = {}
-        self._checked_s = math.inf
+        self._checked_s: dict[str, float] = {}
         self._pending_sources: dict[str, Callable[[], bool]] = {}
         self.jitter_s = 0.0
         self.get_link_mtu: Callable[[], int] = lambda: 0
@@ -109,14 +111,20 @@ class HealthMonitor:
         """Register a function that returns True while the state of `name` is not known."""
         self._pending_sources[name] = is_pending
 
-    def is_complete(self) -> bool:
-        """Return whether a report without problems would show that the node works."""
-        is_pending = any(is_pending() for is_pending in self._pending_sources.values())
-        return not is_pending and self._checks.keys() <= self._check_results.keys()
+    def find_pending_check(self) -> str:
+        """Return the name of a check without a recent result; "" if the report is complete."""
+        for name, is_pending in self._pending_sources.items():
+            if is_pending():
+                return name
+        times_s = {name: self._checked_s.get(name, -math.inf) for name in self._checks}
+        oldest = min(times_s, key=lambda name: times_s[name], default="")
+        is_stale = oldest and self._clock.now_s() - times_s[oldest] > _MAX_RESULT_AGE_S
+        return oldest if is_stale else ""
 
     def get_age_s(self) -> float:
-        """Return the time since the last finished round of checks began; 0 before the first."""
-        return max(self._clock.now_s() - self._checked_s, 0)
+        """Return the age of the oldest result of a check; 0 without one."""
+        now_s = self._clock.now_s()
+        return now_s - min(self._checked_s.values(), default=now_s)
 
     def set_path_source(
         self,
@@ -162,14 +170,13 @@ class HealthMonitor:
             await self._clock.sleep(_RECHECK_INTERVAL_S if has_problems else _CHECK_INTERVAL_S)
 
     async def _run_checks(self) -> None:
-        started_s = self._clock.now_s()
         for name, check in self._checks.items():
             try:
                 async with asyncio.timeout(_CHECK_TIMEOUT_S):
                     self._check_results[name] = [*await check()]
             except Exception as error:  # a failed check is reported as a problem
                 self._check_results[name] = [describe_failed_check(name, error)]
-        self._checked_s = started_s
+            self._checked_s[name] = self._clock.now_s()
 
 
 def _collect(sources: dict[str, Callable[[], Iterable[T]]], failures: list[NodeProblem]) -> list[T]:

@@ -22,24 +22,25 @@ class HealthReporter:
     def __init__(self, monitor: HealthMonitor, link: Link) -> None:
         self._monitor = monitor
         self._link = link
-        self._count = 0
         self._repeat_at_s = math.inf
 
     async def run(self) -> Never:
         """Report until cancelled."""
         await self._spread()
         await self._link.report(
-            calls.REPORT_HEALTH, self._build, self._wait_until_due, on_response=self._on_response
+            calls.REPORT_HEALTH,
+            self._build,
+            self._wait_until_due,
+            repeats=True,
+            on_response=self._on_response,
         )
 
     async def _build(self) -> ReportHealthRequest:
-        self._count += 1
         return ReportHealthRequest(
             session_id=self._link.session_id,
             report=self._encode_report(),
-            is_complete=self._monitor.is_complete(),
+            pending_check=self._monitor.find_pending_check(),
             age_ms=round(self._monitor.get_age_s() * 1000),
-            number=self._count,
         )
 
     def _encode_report(self) -> bytes:
@@ -51,12 +52,12 @@ class HealthReporter:
 
     async def _wait_until_due(self, sent: ReportHealthRequest) -> None:
         clock = self._link.clock
-        interval_s = _POLL_INTERVAL_S if sent.is_complete else _INCOMPLETE_POLL_INTERVAL_S
+        interval_s = _INCOMPLETE_POLL_INTERVAL_S if sent.pending_check else _POLL_INTERVAL_S
         while clock.now_s() < self._repeat_at_s:
             await clock.sleep(interval_s)
             interval_s = min(1.5 * interval_s, _POLL_INTERVAL_S)
-            current = self._encode_report(), self._monitor.is_complete()
-            if current != (sent.report, sent.is_complete):
+            current = self._encode_report(), self._monitor.find_pending_check()
+            if current != (sent.report, sent.pending_check):
                 await self._spread()
                 return
 

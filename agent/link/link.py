@@ -94,18 +94,20 @@ class Link:
         wait_for_change: Callable[[RequestT], Awaitable[object]],
         *,
         assumed: RequestT | None = None,
+        repeats: bool = False,
         on_response: Callable[[ResponseT], None] = lambda _response: None,
     ) -> Never:
         """Send the newest report whenever it changes, and retry with a back-off, until cancelled.
 
         wait_for_change:  is given the last report, and returns when that may be outdated.
         assumed:          the report that the leader assumes for a new session; it is not sent.
+        repeats:          send a report after each wait, even an unchanged one.
 
         A leader that is too old for the report gets it only once.
         """
         sent, failures = assumed, 0
         while True:
-            if (request := await build()) != sent:
+            if (request := await build()) != sent or repeats:
                 try:
                     response = await self.call(row, request)
                 except LeaderTooOld:

@@ -50,6 +50,7 @@ from skep.api.types.nodes import NodeAvailability as Availability
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.nodes import NodeRole as Role
 from skep.api.wire_version import VERSION
+from skep.process.printable import sanitize_line
 from skep.transport.server import FeedResponse
 
 _ROLES = {Role.WORKER: NodeRole.NODE_ROLE_WORKER, Role.MANAGER: NodeRole.NODE_ROLE_MANAGER}
@@ -58,6 +59,8 @@ _AVAILABILITIES = {
     Availability.PAUSE: NodeAvailability.NODE_AVAILABILITY_PAUSE,
     Availability.DRAIN: NodeAvailability.NODE_AVAILABILITY_DRAIN,
 }
+
+_MAX_CHECK_NAME_LENGTH: Final = 60
 
 
 async def open_session(
@@ -148,10 +151,10 @@ def report_health(term: Term, caller: Caller, request: ReportHealthRequest) -> R
     sessions.record_link_mtu(node_id, report.link_mtu_bytes)
     sessions.health.put(node_id, msgspec.structs.replace(report, link_mtu_bytes=0))
     now_s, period_s = term.clock.now_s(), get_report_period_s(len(term.store.view().nodes))
-    if request.is_complete:
-        sessions.health.evidence[node_id] = Evidence(now_s - request.age_ms / 1000, now_s, period_s)
-    elif request.HasField("is_complete"):
-        sessions.health.evidence.pop(node_id, None)
+    if request.HasField("pending_check"):
+        checked_s = now_s - request.age_ms / 1000
+        pending = sanitize_line(request.pending_check, _MAX_CHECK_NAME_LENGTH)
+        sessions.health.evidence[node_id] = Evidence(checked_s, now_s, period_s, pending)
     return ReportHealthResponse(
         hostnames=sessions.list_peer_hostnames(node_id), period_ms=round(period_s * 1000)
     )

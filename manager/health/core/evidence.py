@@ -12,11 +12,15 @@ _VALID_PERIODS: Final = 2
 
 
 class Evidence(Struct, frozen=True):
-    """A node's last complete report. Its checks ran at `checked_s`, on the leader's clock."""
+    """A node's last report. Its checks ran at `checked_s`, on the leader's clock.
+
+    pending_check:  the name of a check that has no recent result, if there is one.
+    """
 
     checked_s: float
     received_s: float
     period_s: float
+    pending_check: str = ""
 
     def is_fresh(self, now_s: float) -> bool:
         """Return whether the report still says something about the present."""

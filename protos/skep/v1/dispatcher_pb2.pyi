@@ -43,18 +43,16 @@ ASSIGNMENT_KIND_NETWORK: AssignmentKind
 ASSIGNMENT_KIND_VOLUME: AssignmentKind
 
 class ReportHealthRequest(_message.Message):
-    __slots__ = ("session_id", "report", "is_complete", "age_ms", "number")
+    __slots__ = ("session_id", "report", "pending_check", "age_ms")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
-    IS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    PENDING_CHECK_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
-    NUMBER_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     report: bytes
-    is_complete: bool
+    pending_check: str
     age_ms: int
-    number: int
-    def __init__(self, session_id: _Optional[str] = ..., report: _Optional[bytes] = ..., is_complete: _Optional[bool] = ..., age_ms: _Optional[int] = ..., number: _Optional[int] = ...) -> None: ...
+    def __init__(self, session_id: _Optional[str] = ..., report: _Optional[bytes] = ..., pending_check: _Optional[str] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class ReportHealthResponse(_message.Message):
     __slots__ = ("hostnames", "period_ms")

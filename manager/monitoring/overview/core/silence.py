@@ -35,7 +35,8 @@ class SilentNodes:
         self._now_s = now_s
         nodes = [node for node in view.unfiltered.nodes.scan() if _must_report(node)]
         self._silent = [node for node in nodes if not self._has_reported(node)]
-        ages_s = [now_s - evidence[node.id].checked_s for node in nodes if node.id in evidence]
+        reports = filter(None, (evidence.get(node.id) for node in nodes))
+        ages_s = [now_s - report.checked_s for report in reports if not report.pending_check]
         age_s = round(max(ages_s, default=0), 1) if len(ages_s) == len(nodes) else None
         self.basis = Basis(age_s, is_fresh=not self._silent)
 
@@ -75,10 +76,14 @@ class SilentNodes:
 
     def _has_reported(self, node: Node) -> bool:
         evidence = self._evidence.get(node.id)
-        return evidence is not None and evidence.is_fresh(self._now_s) and has_session(node)
+        if evidence is None or evidence.pending_check:
+            return False
+        return evidence.is_fresh(self._now_s) and has_session(node)
 
     def _describe(self, node: Node) -> str:
         if (evidence := self._evidence.get(node.id)) is not None:
+            if evidence.pending_check and evidence.is_fresh(self._now_s):
+                return f"it is connected, but has not finished checking {evidence.pending_check}"
             age = format_span(round((self._now_s - evidence.received_s) * SECOND_NS))
             return f"its last report is {age} old"
         if has_session(node):

@@ -99,9 +99,28 @@ async def test_check_is_repeated_and_its_failure_is_a_problem(node):
 
 async def test_report_is_complete_only_once_every_check_has_run(node):
     node.monitor.add_check("the firewall", lambda: asyncio.sleep(0, []))
-    assert not node.monitor.is_complete()
+    assert node.monitor.find_pending_check()
 
     await node.monitor.probe()
     await node.pass_seconds(3)
 
-    assert (node.monitor.is_complete(), node.monitor.get_age_s()) == (True, 3)
+    assert (node.monitor.find_pending_check(), node.monitor.get_age_s()) == ("", 3)
+
+
+async def test_check_that_stalls_is_named_once_its_last_result_is_too_old(node):
+    answers = asyncio.Queue()
+
+    async def check_firewall():
+        return []
+
+    node.monitor.add_check("the firewall", check_firewall)
+    node.monitor.add_check("the volumes", answers.get)
+    answers.put_nowait([])
+    checks = asyncio.create_task(node.monitor.repeat_checks())
+    await node.pass_seconds(30)
+    assert node.monitor.find_pending_check() == ""
+
+    await node.pass_seconds(30)
+
+    assert node.monitor.find_pending_check() == "the volumes"
+    checks.cancel()

@@ -23,6 +23,16 @@ async def test_report_counts_for_two_periods_and_has_the_age_of_its_checks(shop,
     assert (checks["the gateway"].State, checks["the gateway"].AgeSeconds) == (state, now_s - 7)
 
 
+async def test_node_with_a_pending_check_is_unknown_and_names_the_check(shop):
+    evidence = {node.id: Evidence(0, 0, period_s=4) for node in shop.view.nodes}
+    evidence["w1"] = Evidence(0, 0, period_s=4, pending_check="the disks")
+
+    finding = shop.inspect(evidence=evidence).Problems[0]
+
+    assert (finding.Reason, finding.IsUnknown) == ("node-silent", True)
+    assert finding.Message == "it is connected, but has not finished checking the disks"
+
+
 async def test_many_silent_nodes_are_one_finding(shop):
     for number in range(20):
         await shop.put(replace(worker_node(f"n{number}"), status=READY))
