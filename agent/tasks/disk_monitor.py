@@ -12,7 +12,7 @@ from agent.link.link import Link
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import PauseRequest
 from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, NodeProblem
 from skep.process.clock import Clock
 from skep.process.disk_probe import PROBE_INTERVAL_S, PROBE_TIMEOUT_S
 from skep.process.notifier import Notifier
@@ -89,13 +89,13 @@ class DiskFailureMonitor:
             async with race(write, self._wait_for_deadline()) as (probe, _):
                 if is_late := not probe.done():
                     cause = f"a write has taken over {PROBE_TIMEOUT_S:g} s"
-                    self._report("disk-hung", f"does not answer ({cause})")
+                    self._report(DISK_HUNG, f"does not answer ({cause})")
                 await probe
         except NoSpaceLeft as error:
             self._set_fault(error.message, [])
             self.request_check()
         except SkepError as error:
-            self._report("disk-failed", f"fails ({error.message})")
+            self._report(DISK_FAILED, f"fails ({error.message})")
             self.request_check()
         else:
             if not is_late:

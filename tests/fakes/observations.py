@@ -1,7 +1,7 @@
 """The observations of a leader that has just heard from every node and manager."""
 
 from manager.health.core.evidence import Evidence
-from manager.monitoring.overview.core.overview import Observations
+from manager.monitoring.overview.core.observations import Observations
 
 
 def observe(view, **fields):

@@ -13,7 +13,8 @@ from manager.autoscale.status import list_autoscalers
 from manager.health.core.findings import blame_leader_clock
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import ManagerLink, Voter
-from manager.monitoring.overview.core.overview import Observations, build_overview, list_findings
+from manager.monitoring.overview.core.observations import Observations
+from manager.monitoring.overview.core.overview import build_overview, list_findings
 from manager.relay.partition import explain_partition
 from manager.routing.env import ManagerEnv
 from manager.secrets.findings import iter_secret_checks

@@ -19,6 +19,8 @@ MAX_REPORT_BYTES: Final = 256 * 1024
 MIN_LINK_MTU: Final = 1000
 """The lowest link MTU that overlay networks adapt to. It limits the harm of a bad measurement."""
 MAX_BROKEN_PATHS: Final = 64
+DISK_FAILED: Final = "disk-failed"
+DISK_HUNG: Final = "disk-hung"
 _MAX_NETWORKS: Final = 32
 _MAX_PROBLEMS: Final = 16
 _MAX_TASK_PROBLEMS: Final = 128

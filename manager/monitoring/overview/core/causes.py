@@ -9,11 +9,12 @@ from msgspec.structs import replace
 
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
+from skep.api.types.node_health import DISK_FAILED, DISK_HUNG
 from skep.api.types.overview import Finding
 
 # If a node has several of these faults, the first explains the others.
 _CAUSES: Final = (
-    *("node-down", "node-disconnected", "disk-failed", "disk-hung", "disk-full", "node-paused"),
+    *("node-down", "node-disconnected", DISK_FAILED, DISK_HUNG, "disk-full", "node-paused"),
     *("node-silent", "path-silent", "path-blocked", "manager-stopped"),
 )
 

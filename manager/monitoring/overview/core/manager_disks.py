@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final
 
 from manager.reporting.finding import FindingSubject
-from skep.api.types.node_health import HealthReport
+from skep.api.types.node_health import DISK_HUNG, HealthReport
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-
-_REASON: Final = "disk-hung"
 
 
 def check_manager_disks(
@@ -34,10 +31,10 @@ def check_manager_disks(
             subject = FindingSubject("cluster", node_id=node_id)
             yield subject.report(Level.WARNING, "manager-unreachable", message, command)
         report = reports.get(node_id)
-        if report is None or all(problem.reason != _REASON for problem in report.problems):
+        if report is None or all(problem.reason != DISK_HUNG for problem in report.problems):
             message = (
                 "the disk of its manager does not answer, so the manager does not vote: see "
                 "`dmesg` there, and check the device"
             )
             subject = FindingSubject("node", name, node_id)
-            yield subject.report(Level.ERROR, _REASON, message, command)
+            yield subject.report(Level.ERROR, DISK_HUNG, message, command)

@@ -13,14 +13,14 @@ from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
-from skep.api.types.node_health import HealthReport, TaskFault, TaskProblem
+from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, HealthReport, TaskFault, TaskProblem
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import OUT_OF_MEMORY, TaskState
 
 TaskProblems: TypeAlias = Sequence[tuple[Task, TaskProblem]]
 
-_DISK_FAULTS: Final = ("disk-failed", "disk-hung")
+_DISK_FAULTS: Final = (DISK_FAILED, DISK_HUNG)
 _SHORTAGES: Final = {
     TaskFault.VOLUME_FULL: (Level.ERROR, "has no {} left"),
     TaskFault.VOLUME_LOW: (Level.WARNING, "is low on {}"),

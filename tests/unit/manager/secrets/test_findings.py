@@ -6,7 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.cluster import Voter
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.observations import Observations
+from manager.monitoring.overview.core.overview import build_overview
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.findings import check_expiries, iter_secret_checks
 from manager.secrets.kinds import CONFIG, SECRET

@@ -7,7 +7,8 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.observations import Observations
+from manager.monitoring.overview.core.overview import build_overview
 from manager.state.objects.task import Task
 from manager.tasks.core.index import TaskIndex
 from skep.api.types.overview import Finding

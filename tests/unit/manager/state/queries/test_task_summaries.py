@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.metrics import build_service_gauges
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.observations import Observations
+from manager.monitoring.overview.core.overview import build_overview
 from manager.services.queries import list_services
 from manager.state.core import memos
 from manager.state.core.query import View

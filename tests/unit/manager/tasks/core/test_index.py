@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.observations import Observations
+from manager.monitoring.overview.core.overview import build_overview
 from manager.services.queries import compute_service_status
 from manager.state.core.query import View
 from manager.state.core.state import empty_state

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.monitoring.overview.core import overview
+from manager.monitoring.overview.core import checklist
 from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.overview import build_overview
 from manager.state.objects.service import Service
@@ -154,7 +154,7 @@ async def test_user_of_a_scope_sees_the_reason_without_the_nodes_text():
 
 
 async def test_failed_check_hides_no_other_finding(monkeypatch):
-    monkeypatch.setattr(overview, "check_versions", lambda _: 1 / 0)
+    monkeypatch.setattr(checklist, "check_versions", lambda _: 1 / 0)
 
     problems = await list_problems(report_broken([(1, 2)]), 2)
 
