@@ -6,7 +6,7 @@ forever: an update that makes no progress counts as halted.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason
@@ -27,7 +27,7 @@ from manager.state.core.secret_references import references_any
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_up
+from manager.state.queries.node_status import has_disk_fault, is_up
 from manager.state.queries.rollouts import active_rollout, is_halted, stable_service
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
@@ -104,7 +104,14 @@ def _compute_state(
     is_stuck = idle_ns > (BLOCKED_TIMEOUT_NS if stall_reason else NO_PROGRESS_TIMEOUT_NS)
     reason = stall_reason or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
-    return state, "; ".join(filter(None, (summary, reason)))
+    awaited = (task for task in tasks if not _is_ready(service, task, other_ids, now_ns))
+    return state, "; ".join(filter(None, (summary, reason, _describe_disk_fault(view, awaited))))
+
+
+def _describe_disk_fault(view: View, tasks: Iterable[Task]) -> str:
+    nodes = filter(None, (view.nodes.get(task.node_id) for task in tasks))
+    node = next(filter(has_disk_fault, nodes), None)
+    return "" if node is None else f"node {node.display_name} cannot write to its disk"
 
 
 def _summarize(tasks: list[Task], ready_count: int) -> str:

@@ -10,6 +10,7 @@ from manager.rollouts.operations import control_rollout
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.secrets.queries import inspect_rotation
+from manager.state.queries.node_status import mark_disk_fault
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
@@ -141,3 +142,15 @@ async def test_task_that_is_being_replaced_is_not_counted_beside_its_successor()
         [progress] = inspect_rotation(store.view(), SECRET, "key", store.now_ns()).Services
 
         assert progress.Message == "0 of 3 tasks run with this version"
+
+
+async def test_rotation_names_the_node_whose_disk_holds_it_up() -> None:
+    async with service_cluster() as cluster:
+        await start(cluster, Mode=GLOBAL)
+        store = cluster.cluster.store
+        await store.update(lambda tx: tx.nodes.update(mark_disk_fault(tx.nodes.require("w1"))))
+        await rotate(cluster, b"two")
+
+        [progress] = inspect_rotation(store.view(), SECRET, "key", store.now_ns()).Services
+
+        assert progress.Message.endswith("; node host-w1 cannot write to its disk")
