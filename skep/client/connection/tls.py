@@ -123,7 +123,7 @@ class TlsTransport:
         if "alert certificate expired" in reason:
             return Unauthenticated(
                 f"{self._endpoint} refuses the client certificate, which has expired: if it comes "
-                "from `skep login`, log in again"
+                "from `skep login`, log in again; if it is new, check the server's clock"
             )
         if "alert" in reason and ("certificate" in reason or "unknown ca" in reason):
             return Unauthenticated(
