@@ -149,18 +149,19 @@ def suggest_remedy(state: State, node: Node, claims: Sequence[Claim]) -> str:
     else:
         first = "make room on the node, or change the service's placement"
     volumes = [source for claim in claims for source in claim.volumes]
-    has_backup = _has_backup(state, claims)
-    is_movable = volumes and not any(source.startswith("/") for source in volumes)
-    if not is_movable or not (is_up(node) or has_backup):
+    if not volumes or any(source.startswith("/") for source in volumes):
         second = f"copy the data to NODE, and use `skep claim move {names} NODE`"
     elif has_disk_fault(node):
-        second = f"if it is only full, use `skep volume move {volumes[0]} NODE`"
-        if has_backup:
-            second += f"; or switch the node off, and use `skep node recover {node.display_name}`"
+        second = (
+            f"if it is only full, use `skep volume move {volumes[0]} NODE`; or switch the node "
+            f"off, and use `skep node recover {node.display_name}`"
+        )
     elif is_up(node):
         second = f"use `skep volume move {volumes[0]} NODE`"
     else:
-        second = f"restore its backups with `skep node recover {node.display_name}`"
+        # Without a recorded backup, a move may still have left a copy on another node.
+        action = "restore its backups" if _has_backup(state, claims) else "look for a copy"
+        second = f"{action} with `skep node recover {node.display_name}`"
     return f"{first}; or {second}; or use `skep claim release {names}` to start on an empty volume"
 
 

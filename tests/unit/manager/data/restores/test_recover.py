@@ -266,12 +266,8 @@ def test_recovery_does_not_advise_the_snapshot_of_another_scope(world) -> None:
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
-@pytest.mark.parametrize("is_stateful", [False, True])
-def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_stateful, is_removed):
-    if is_stateful:
-        home = world.run(app("db", PG, labels=STATEFUL), Defaults=StackDefaults.V0_3)
-    else:
-        home = world.run(app("db", PG))
+def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_removed) -> None:
+    home = world.run(app("db", PG, labels=STATEFUL), Defaults=StackDefaults.V0_3)
     world.lose(home)
     if is_removed:
         world.call(remove_node(world.env, home, force=True))
@@ -284,6 +280,16 @@ def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_state
     world.call(world.env.store.update(lambda tx: tx.volume_backups.create(record)))
 
     assert f"`skep node recover host-{home}`" in explain_pending(world.view, task, "")
+
+
+def test_waiting_task_promises_no_backup_if_none_was_made(world) -> None:
+    home = world.run(app("db", PG))
+    world.lose(home)
+    (task,) = (t for t in world.view.tasks if t.status.State is TaskState.PENDING)
+
+    advice = explain_pending(world.view, task, "")
+
+    assert f"or look for a copy with `skep node recover host-{home}`" in advice
 
 
 def keep_copy(world, node_id, name, age_h=0, kind="moved", owner="shop"):
