@@ -85,7 +85,7 @@ def test_skip_that_no_list_allows_fails_the_run(tmp_path: Path, source: str, sta
     assert (result.returncode, "does not allow" in result.stdout) == (status, bool(status))
 
 
-@pytest.mark.parametrize(("name", "status"), [("skep.sock", 1), ("sshd", 0)])
+@pytest.mark.parametrize(("name", "status"), [("skep.sock", 1), ("docker", 1), ("sshd", 0)])
 def test_engines_new_file_fails_the_run(tmp_path: Path, name: str, status: int) -> None:
     (tmp_path / "docker.sock").touch()
     (tmp_path / "test_file.py").write_text(f"def test(): open('{tmp_path / name}', 'w').close()\n")
