@@ -2,42 +2,26 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator
-from contextlib import closing, suppress
 from functools import partial
-from http import HTTPStatus
 from typing import Final
 
 from msgspec.structs import replace
 
 from manager.data.operations.driver import OperationRun
-from manager.data.restores.core.load_task import (
-    build_load_task,
-    explain_load,
-    format_output,
-)
+from manager.data.operations.task_output import read_last_lines
+from manager.data.restores.core.load_task import build_load_task, explain_load
 from manager.data.restores.core.progress import get_restore, update_volume
-from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
-from protos.skep.v1.tunnel_pb2 import RequestHead
-from protos.tunnel import TunnelStream
-from skep.api.access.principal import SYSTEM, encode_principal
-from skep.api.errors import Conflict, SkepError
+from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_LOAD
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import OUTPUT_LINES
 from skep.api.types.volume_steps import CreateStaging, StepDone, build_staging_name
-from skep.process.streams import read_within_limit
 
 _LOAD_TIMEOUT_S: Final = 48 * 3600.0
-_OUTPUT_TIMEOUT_S: Final = 10.0
-_OUTPUT_QUERY: Final = f"stdout=1&stderr=1&tail={OUTPUT_LINES}".encode()
-_MAX_OUTPUT_BYTES: Final = 1 << 20
 
 
 async def load_dump(run: OperationRun, index: int, dump_index: int, owner: str) -> None:
@@ -54,8 +38,7 @@ async def load_dump(run: OperationRun, index: int, dump_index: int, owner: str) 
     await run.wait_while(lambda view: explain_load(view.tasks.get(task_id)), _LOAD_TIMEOUT_S)
     task = run.view().tasks.get(task_id)
     if task is None or task.status.State is not TaskState.COMPLETE:
-        output = format_output(await _read_output(run, task)) if task else []
-        await run.keep_output(output)
+        await run.keep_output(await read_last_lines(run, task))
         raise Conflict(f"the command of {BACKUP_LOAD.name} has failed: {_explain_failure(task)}")
 
 
@@ -91,27 +74,3 @@ def _explain_failure(task: Task | None) -> str:
         return "its task was removed"
     reason = (task.one_off and task.one_off.stop_reason) or task.status.Err
     return reason.removeprefix("task: ") or "its task was stopped"
-
-
-async def _read_output(run: OperationRun, task: Task) -> bytes:
-    """Return the frames of a task's last lines; nothing if its node does not have them."""
-    if container_id := get_container_id(task):
-        head = RequestHead(
-            method="GET",
-            path=f"/containers/{container_id}/logs",
-            query=_OUTPUT_QUERY,
-            principal=encode_principal(SYSTEM),
-        )
-        with suppress(SkepError, TimeoutError):
-            async with asyncio.timeout(_OUTPUT_TIMEOUT_S):
-                with closing(await run.open_stream(task.node_id, head)) as stream:
-                    if (await stream.read_response()).status == HTTPStatus.OK:
-                        return (
-                            await read_within_limit(_iter_chunks(stream), _MAX_OUTPUT_BYTES) or b""
-                        )
-    return b""
-
-
-async def _iter_chunks(stream: TunnelStream) -> AsyncIterator[bytes]:
-    while chunk := await stream.read():
-        yield chunk

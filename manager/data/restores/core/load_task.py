@@ -8,23 +8,24 @@ from __future__ import annotations
 
 from typing import Final
 
-from msgspec import UNSET
 from msgspec.structs import replace
 
+from manager.data.operations.core.staged_tasks import (
+    READABLE_LOG,
+    is_harmless_mount,
+    redirect_mount,
+)
 from manager.runs.core.one_off import build_one_off
 from manager.runs.core.placement import TaskLocation
 from manager.state.objects.restore import DumpLoad
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task
 from skep.api.errors import Conflict
-from skep.api.frames import HEADER
 from skep.api.mount_targets import clean_target
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.containers import Mount
-from skep.api.types.objects import Driver
 from skep.api.types.runs import OneOffRequest
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import DUMP_FILE
 
 _DUMP_FOLDER: Final = "/.skep-restore"
@@ -36,7 +37,6 @@ for file in "$3"/* "$3"/.[!.]*; do [ -e "$file" ] && exit 0; done
 echo "the command has written nothing to $3" >&2
 exit 1
 """
-_LOG_DRIVER: Final = Driver(Name="json-file", Options={"max-size": "1m", "max-file": "2"})
 
 
 def build_load_task(
@@ -58,8 +58,12 @@ def build_load_task(
     container = task.spec.ContainerSpec
     assert container is not None
     mounts = [
-        *(_redirect(mount, data_volume) for mount in container.Mounts if _is_at(mount, load)),
-        *(mount for mount in container.Mounts if _is_harmless(mount) and not _is_at(mount, load)),
+        *(redirect_mount(mount, data_volume) for mount in container.Mounts if _is_at(mount, load)),
+        *(
+            mount
+            for mount in container.Mounts
+            if is_harmless_mount(mount) and not _is_at(mount, load)
+        ),
         Mount(Type="volume", Source=dump_volume, Target=_DUMP_FOLDER, ReadOnly=True),
     ]
     if not any(mount.Source == data_volume for mount in mounts):  # a `VOLUME` of the image
@@ -68,13 +72,13 @@ def build_load_task(
         task.spec,
         ContainerSpec=replace(container, Mounts=mounts),
         Networks=[NetworkAttachmentConfig(Target="bridge")],
-        LogDriver=_LOG_DRIVER,
+        LogDriver=READABLE_LOG,
     )
     return replace(
         task,
         spec=spec,
         desired_state=TaskState.COMPLETE,
-        log_driver=_LOG_DRIVER,
+        log_driver=READABLE_LOG,
         one_off=OneOff(operation_id=operation_id),
     )
 
@@ -88,26 +92,5 @@ def explain_load(task: Task | None) -> str:
     return "" if task.status.State is TaskState.COMPLETE else "loading the dump"
 
 
-def format_output(frames: bytes) -> list[str]:
-    """Return the last lines of a container's multiplexed log."""
-    payloads, offset = [], 0
-    while offset + HEADER.size <= len(frames):
-        start = offset + HEADER.size
-        offset = start + HEADER.unpack_from(frames, offset)[1]
-        payloads.append(frames[start:offset])
-    return select_last_lines(b"".join(payloads).decode(errors="replace").splitlines())
-
-
 def _is_at(mount: Mount, load: DumpLoad) -> bool:
     return clean_target(mount.Target) == load.target
-
-
-def _is_harmless(mount: Mount) -> bool:
-    """Return whether a mount neither lets the task change data, nor creates an empty volume."""
-    kind = mount.Type.lower() or "bind"
-    return kind in ("tmpfs", "image") or (kind == "bind" and mount.ReadOnly is True)
-
-
-def _redirect(mount: Mount, volume: str) -> Mount:
-    options = mount.VolumeOptions and replace(mount.VolumeOptions, Labels=UNSET, DriverConfig=UNSET)
-    return Mount(Type="volume", Source=volume, Target=mount.Target, VolumeOptions=options)
