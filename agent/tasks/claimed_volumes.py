@@ -32,7 +32,7 @@ class ClaimedVolumeMissing(NotFound):
         how = f" with `skep volume restore {source}`" * (may_have_backup and kind == "volume")
         super().__init__(
             f"the {kind} {source} is missing on this node: restore it{how}, or use "
-            f"`skep claim release {claim}` to start with an empty {kind}"
+            f"`skep volume release {claim}` to start with an empty {kind}"
         )
 
 

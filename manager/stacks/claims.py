@@ -217,7 +217,7 @@ def _adopt(
     return (
         f"{describe_data(mount.source)} {'is in use' if in_use else 'exists'} on "
         f"{format_node_names(tx, node_ids)}: name the node that has the data with "
-        f"`skep claim adopt {name} NODE`; or, {suggest_per_node_copies(mount.source)}"
+        f"`skep volume adopt {name} NODE`; or, {suggest_per_node_copies(mount.source)}"
     )
 
 

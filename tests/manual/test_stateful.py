@@ -107,7 +107,7 @@ def test_slot_waits_for_a_node_that_left_and_joined_again(swarm, manager) -> Non
     wait_for_node_state(manager, host, "Down")
     manager.docker("node", "rm", old_node_id)
     join(host, manager, "worker")
-    wait_for_reason(manager, "db.1", "has left the swarm: use `skep claim move db.1 NODE`")
+    wait_for_reason(manager, "db.1", "has left the swarm: use `skep volume set-home db.1 NODE`")
 
     # After its rejections, the released slot may have started on the same node.
     slots = [name for name in ("db.1", "db.2") if get_claim(manager, name)["NodeID"] == old_node_id]
@@ -119,7 +119,7 @@ def test_slot_waits_for_a_node_that_left_and_joined_again(swarm, manager) -> Non
 def test_slot_moves_with_its_data(swarm, manager) -> None:
     old, data = find_host(swarm, "db.1"), read_id(swarm, 1)
     manager.docker("node", "update", "--availability", "active", manager.hostname)
-    assert "is in use" in shell.run(manager, f"skep claim move db.1 {manager.hostname}", 1)
+    assert "is in use" in shell.run(manager, f"skep volume set-home db.1 {manager.hostname}", 1)
 
     output = shell.run(manager, f"NODE={manager.hostname}\n" + example("move-data.md", "move"))
 
@@ -188,8 +188,8 @@ def test_adopted_service_waits_for_its_drained_node(swarm, manager) -> None:
     ((hostname, _),) = before = read_ids(swarm, "files")
 
     assert shell.run(manager, example("stateful.md", "adopt")) == f"files stays on {hostname}\n"
-    assert "`skep claim release files`" in shell.run(manager, f"skep node drain {hostname}", 3)
-    assert "`skep claim release files`" in manager.skep("status", check=False)
+    assert "`skep volume release files`" in shell.run(manager, f"skep node drain {hostname}", 3)
+    assert "`skep volume release files`" in manager.skep("status", check=False)
     manager.skep("node", "activate", hostname)
 
     wait_until(lambda: get_claim(manager, "files")["State"] == "running", "the task", 60)

@@ -64,7 +64,7 @@ def locate_data(
         remedy = (
             ": log in as a user of its scope, or give one of them another name"
             if claims
-            else f": choose one with `skep claim adopt {name} NODE`"
+            else f": choose one with `skep volume adopt {name} NODE`"
         )
         # A claim outlives its node.
         hostnames = {claim.node_id: get_hostname(state, claim) for claim in claims}

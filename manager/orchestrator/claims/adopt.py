@@ -100,7 +100,7 @@ def _list_adoptable_mounts(
     if not mounts:
         raise InvalidArgument(
             f"service {name} writes to no named volume or folder that needs a home; for a volume "
-            "that it only reads, use `skep claim adopt VOLUME`"
+            "that it only reads, use `skep volume adopt VOLUME`"
         )
     return mounts
 
@@ -123,7 +123,7 @@ def _choose_node(
     in_use = list_running_node_ids(tx, tasks)
     candidates = copies or in_use  # a plugin's volume may be on every node
     if not candidates:
-        raise Conflict(f"no node is known to have {data}: use `skep claim adopt {name} NODE`")
+        raise Conflict(f"no node is known to have {data}: use `skep volume adopt {name} NODE`")
     if len(candidates) > 1:
         node_list = ", ".join(
             format_node_names(tx, [node_id]) + (" (in use now)" if node_id in in_use else "")
@@ -131,7 +131,7 @@ def _choose_node(
         )
         raise Conflict(
             f"{data} is on several nodes, the last used first: {node_list}; name the one that has "
-            f"the data: `skep claim adopt {mount.source if mount.is_per_slot else name} NODE`"
+            f"the data: `skep volume adopt {mount.source if mount.is_per_slot else name} NODE`"
         )
     return tx.nodes.require(candidates[0])
 
@@ -148,7 +148,7 @@ def _check_one_node_per_slot(
             node_names = format_node_names(tx, sorted(node_ids))
             raise Conflict(
                 f"one task of service {name} needs data from {node_names}: "
-                f"copy all of it to one node, and use `skep claim adopt {name} NODE`"
+                f"copy all of it to one node, and use `skep volume adopt {name} NODE`"
             )
 
 

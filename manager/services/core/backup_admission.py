@@ -101,7 +101,7 @@ def check_backup_labels(spec: ServiceSpec) -> list[str]:
     if not volumes:
         warnings.append(
             "the service has backup labels, but writes to no volume; a volume of its image is "
-            "backed up only if `skep claim ls` lists it"
+            "backed up only if `skep volume homes` lists it"
         )
     return warnings
 

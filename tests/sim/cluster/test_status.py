@@ -101,7 +101,7 @@ async def test_giving_up_data_is_not_suggested_while_its_node_restarts(cluster):
 
     tasks = str(await cluster.request("GET", "/tasks"))
     assert "waits for the volume shop_data" in tasks
-    assert "claim release" not in tasks
+    assert "volume release" not in tasks
 
 
 @simulated(managers=1, workers=1)

@@ -38,7 +38,7 @@ def build_backup(
         raise Conflict(f"another scope backs up a volume named {name}: use another name")
     if settings.stops and not location.claims:
         raise Conflict(
-            f"the label {BACKUP_STOP} needs a volume with a home: run `skep claim adopt {name}`"
+            f"the label {BACKUP_STOP} needs a volume with a home: run `skep volume adopt {name}`"
         )
     return VolumeOperation(
         id=operation_id,

@@ -151,11 +151,11 @@ def _explain_immovable(
     if source.startswith("/"):
         return (
             f"its services also keep data in the folder {source}, and only volumes can be moved: "
-            "copy their data by hand, and use `skep claim move`"
+            "copy their data by hand, and use `skep volume set-home`"
         )
     copy = state.node_volumes.get(node_volume_id(group.node_id, source))
     if copy is not None and copy.storage != VolumeStorage.LOCAL:
-        return f"{source} is not on the disk of {node_name}: `skep claim move` needs no copy"
+        return f"{source} is not on the disk of {node_name}: `skep volume set-home` needs no copy"
     if any(c.node_id != group.node_id for c in group.claims if source in c.sources):
         return f"its services also need {source}, whose home is not {node_name}"
     is_bound = any(source in claim.volumes for claim in group.claims)
@@ -167,7 +167,7 @@ def _explain_immovable(
     ):
         return (
             f"its services also mount {source}, which has no home and is on other nodes too: use "
-            f"`skep claim adopt {source} NODE`, or label it skep.volume=cache"
+            f"`skep volume adopt {source} NODE`, or label it skep.volume=cache"
         )
     return ""
 

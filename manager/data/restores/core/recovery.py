@@ -269,7 +269,7 @@ def _is_needed(group: DataGroup, source: str) -> bool:
 def _explain_duplicate(volume: str, node_name: str) -> str:
     return (
         f"the volume {volume} had no home, and {node_name} has another of that name, perhaps an "
-        f"empty one: to replace that, use `skep claim adopt {volume} {node_name}` and "
+        f"empty one: to replace that, use `skep volume adopt {volume} {node_name}` and "
         f"`skep volume restore {volume} --replace`"
     )
 

@@ -57,7 +57,7 @@ def suggest_command(service: Service, cause: UnfilledSlotCause) -> str:
         return f"skep service logs --tail 20 {cause.log_task_id}"
     if cause is _DEPENDENCY_EXITED:
         return f"docker service update --force {service.spec.Name}"
-    return "skep claim ls" if cause.reason == "volume" else suggest_ps_command(service.spec)
+    return "skep volume homes" if cause.reason == "volume" else suggest_ps_command(service.spec)
 
 
 def explain_unfilled_slot(

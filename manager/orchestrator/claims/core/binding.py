@@ -8,7 +8,7 @@ A claim changes state in the same transaction as the task that causes the change
        │ └────────────────────────┘                              │
        │     task ended without a container                      │
        └─────────────────────────────────────────────────────────┘
-                            skep claim release
+                            skep volume release
 
 A reserved claim has a node but no volumes. It already pins the slot, because an unresponsive node
 may have started the task. Two cases skip the reservation and are bound immediately: a slot that ran

@@ -174,7 +174,8 @@ def _iter_missing_volume_hazards(
                 new.name,
                 f"{_describe_data(state, claim, claim.source)} was deleted, "
                 "so its tasks cannot start",
-                f"restore it, or use `skep claim release {claim.name}` to start on an empty volume",
+                f"restore it, or use `skep volume release {claim.name}` to start on an empty "
+                "volume",
             )
     if old is not None and new.has_auto_claims and not old.has_auto_claims:
         slot = new.in_slot(1)

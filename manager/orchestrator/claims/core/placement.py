@@ -126,8 +126,8 @@ def _explain_pinned(
         names = " ".join(claim.name for claim in claims)
         return (
             f"{message}: use {recovery and f'{recovery} to restore its backups, '}"
-            f"`skep claim move {names} NODE` if NODE has the data, "
-            f"or `skep claim release {names}` to start without it"
+            f"`skep volume set-home {names} NODE` if NODE has the data, "
+            f"or `skep volume release {names}` to start without it"
         )
     if is_expected_to_reconnect(node) and node.spec.Availability == NodeAvailability.ACTIVE:
         return message  # the node is not known to be lost, so giving up its data is bad advice
@@ -150,7 +150,7 @@ def suggest_remedy(state: State, node: Node, claims: Sequence[Claim]) -> str:
         first = "make room on the node, or change the service's placement"
     volumes = [source for claim in claims for source in claim.volumes]
     if not volumes or any(source.startswith("/") for source in volumes):
-        second = f"copy the data to NODE, and use `skep claim move {names} NODE`"
+        second = f"copy the data to NODE, and use `skep volume set-home {names} NODE`"
     elif has_disk_fault(node):
         second = (
             f"if it is only full, use `skep volume move {volumes[0]} NODE`; or switch the node "
@@ -162,7 +162,7 @@ def suggest_remedy(state: State, node: Node, claims: Sequence[Claim]) -> str:
         # Without a recorded backup, a move may still have left a copy on another node.
         action = "restore its backups" if _has_backup(state, claims) else "look for a copy"
         second = f"{action} with `skep node recover {node.display_name}`"
-    return f"{first}; or {second}; or use `skep claim release {names}` to start on an empty volume"
+    return f"{first}; or {second}; or use `skep volume release {names}` to start on an empty volume"
 
 
 def explain_split(state: State, claims: Sequence[Claim]) -> str:
@@ -173,8 +173,8 @@ def explain_split(state: State, claims: Sequence[Claim]) -> str:
     return (
         f"waits for {_describe_claim(others[0])} on {get_hostname(state, others[0])}, but needs "
         f"{_describe_claim(first)} on {hostname} too: copy the data to {hostname}, and use "
-        f"`skep claim move {names} {hostname}`; or use `skep claim release {names}` to start on an "
-        "empty volume"
+        f"`skep volume set-home {names} {hostname}`; or use `skep volume release {names}` to "
+        "start on an empty volume"
     )
 
 

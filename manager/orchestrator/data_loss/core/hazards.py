@@ -157,7 +157,7 @@ def build_hazard(
 
 def format_adopt_command(service: Service, node_name: str = "") -> str:
     """Return the command that creates claims for a service's volumes."""
-    return f"skep claim adopt {service.spec.Name} {node_name}".rstrip()
+    return f"skep volume adopt {service.spec.Name} {node_name}".rstrip()
 
 
 def check_stranded_data(view: View) -> Iterator[Finding]:

@@ -142,7 +142,7 @@ def _describe_data(
     yield from (f"Keeping claim {claim.Name} on {claim.Hostname}" for claim in claims)
     if volumes or claims:
         commands = [
-            *(["`skep claim release CLAIM`"] if claims else []),
+            *(["`skep volume release VOLUME`"] if claims else []),
             *(["`docker volume rm VOLUME` on its node"] if volumes else []),
         ]
         yield f"The data stays for a later deploy. To discard it, run {' and '.join(commands)}."

@@ -58,7 +58,7 @@ def plan_removal(
         warnings += _warn_about_addresses(cluster, leaving_ids)
         risks += _list_service_risks(cluster, leaving_ids)
         warnings += (
-            f"the unused claim {claim.Name} still names {claim.Hostname}: `skep claim release "
+            f"the unused volume {claim.Name} is still on {claim.Hostname}: `skep volume release "
             f"{claim.Name}` lets a later service start without its data"
             for claim in list_remaining_claims(cluster, leaving_ids)
             if claim.State is ClaimState.UNUSED
@@ -197,7 +197,7 @@ def _list_service_risks(cluster: ClusterState, leaving_ids: set[str]) -> Iterato
         if claim.State is not ClaimState.UNUSED:
             explained.add(claim.Service)
             remedy = (
-                f"copy it to another node, and run `skep claim move {claim.Name} NODE`"
+                f"copy it to another node, and run `skep volume set-home {claim.Name} NODE`"
                 if states[claim.NodeID] == NodeState.READY
                 else f"`skep node recover {claim.Hostname}` restores it from its backups"
             )

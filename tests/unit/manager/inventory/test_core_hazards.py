@@ -71,7 +71,7 @@ def test_volume_without_a_home_is_a_hazard_and_no_problem(cluster) -> None:
     (hazard,) = plan(cluster, DB)
 
     assert hazard.Message.startswith("nothing ties it to the node of its volume data")
-    assert "`skep claim adopt shop_db`, or deploy its stack with `--defaults" in hazard.Remedy
+    assert "`skep volume adopt shop_db`, or deploy its stack with `--defaults" in hazard.Remedy
     assert (get_overview(cluster).Hazards, list_left_data(cluster)) == ([hazard], [])
 
 

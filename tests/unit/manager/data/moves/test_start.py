@@ -141,7 +141,7 @@ def test_volume_on_several_nodes_must_be_adopted_first(shop) -> None:
     _, other = deploy(shop, app("db", PG), Defaults=StackDefaults.V0_3)
     shop.report(other, "pg")
 
-    with pytest.raises(Conflict, match="`skep claim adopt pg NODE`"):
+    with pytest.raises(Conflict, match="`skep volume adopt pg NODE`"):
         plan(shop, "pg", Node=other)
 
 

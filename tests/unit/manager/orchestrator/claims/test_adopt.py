@@ -120,7 +120,7 @@ def test_newer_defaults_are_refused_while_sharers_run_apart(shop) -> None:
 
     errors = shop.plan(spec, Defaults=StackDefaults.V0_4).Errors
     assert "the volume uploads is in use on host-w1, host-w2" in errors[0]
-    assert "`skep claim adopt uploads NODE`" in errors[0]
+    assert "`skep volume adopt uploads NODE`" in errors[0]
 
     shop.call(adopt(shop.env, "uploads", "w2"))
     assert shop.deploy(spec, Defaults=StackDefaults.V0_4) is DeployState.DEPLOYED
@@ -169,7 +169,7 @@ def test_released_volume_is_not_adopted_again(shop, had_claim) -> None:
         shop.wait(2)
     shop.report("w1", "pg")
     shop.change_node("w1", Availability="drain")
-    assert "`skep claim release pg`" in shop.plan(DB).Errors[0]
+    assert "`skep volume release pg`" in shop.plan(DB).Errors[0]
 
     shop.release("pg")
 

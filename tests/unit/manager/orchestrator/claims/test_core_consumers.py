@@ -91,7 +91,7 @@ def test_task_waits_until_the_command_of_its_message_is_run(shop, database, caus
     assert list_claims(shop.env)[0].Reason == reason
 
     shop.volume_nodes.clear()
-    shop.release(*re.search("`skep claim release ([^`]+)`", reason)[1].split())
+    shop.release(*re.search("`skep volume release ([^`]+)`", reason)[1].split())
     shop.wait(8)
 
     assert [*shop.homes.values()] == shop.list_nodes("db") != [home]
@@ -143,7 +143,7 @@ def test_plan_refuses_a_service_that_joins_two_homes(shop) -> None:
 
     errors = shop.plan(stack(*apart, app("c", UPLOADS, MEDIA))).Errors
 
-    assert "`skep claim move media host-w1`" in errors[0]
+    assert "`skep volume set-home media host-w1`" in errors[0]
 
 
 def test_canary_and_a_service_outside_the_stack_run_at_the_home(shop) -> None:
@@ -329,7 +329,7 @@ def test_sharers_move_together_once_they_have_stopped(shop) -> None:
         shop.call(move_claim(shop.env, "uploads", target))
     shop.change_node(home, Availability="drain")
     shop.wait(25)
-    names = re.search("`skep claim release ([^`]+)`", shop.get_reason("web"))[1].split()
+    names = re.search("`skep volume release ([^`]+)`", shop.get_reason("web"))[1].split()
 
     shop.report(target, *names)
     shop.volume_nodes.clear()

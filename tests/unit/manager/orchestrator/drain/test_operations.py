@@ -54,7 +54,7 @@ def test_plan_changes_nothing_and_names_the_data_that_the_drain_leaves(cluster) 
         (
             "data",
             "db.1 will start on host-w2 with an empty volume data: its data stays on host-w1",
-            "keep the service with its data: `skep claim adopt db host-w1`",
+            "keep the service with its data: `skep volume adopt db host-w1`",
         )
     ]
     assert list_moves(result) == [(1, "db.1", "stop-first", "host-w2")]

@@ -82,7 +82,7 @@ def test_stateful_slot_waits_for_its_volume_while_its_node_is_down(sim: Simulati
     cluster.wait(120)
 
     (finding,) = list_findings(cluster.env, "service")
-    assert (summarize([finding]), finding.Command) == (["error volume"], "skep claim ls")
+    assert (summarize([finding]), finding.Command) == (["error volume"], "skep volume homes")
     assert finding.Message == (
         f"1 of 2 tasks run: waits for the volume data-1 on host-{node_id}, which is down"
     )

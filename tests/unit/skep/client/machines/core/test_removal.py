@@ -130,7 +130,7 @@ def test_installation_by_hand_stays_with_its_containers():
     [
         (create_target("w1"), {"drain": create_drain("web")}, "service web: is down; act"),
         (create_target("w1"), {"move_error": "cannot move rows"}, "cannot move rows"),
-        (create_target("w1"), {"claims": [CLAIM]}, "`skep claim move rows NODE`"),
+        (create_target("w1"), {"claims": [CLAIM]}, "`skep volume set-home rows NODE`"),
         (create_target("w1!"), {"claims": [CLAIM]}, "`skep node recover w1`"),
         (create_target("w1!"), {}, "w1 is down"),
         (Target(name="w1", node=create_node("w1"), machine_error="no route"), {}, "no route"),

@@ -1,9 +1,12 @@
-"""`skep claim move` prints the manager's warnings."""
+"""`skep volume set-home` prints the manager's warnings."""
+
+import pytest
 
 from skep.client.main import main
 
 
-def test_warning_is_printed_and_the_command_succeeds(scripted_daemon, capsys):
+@pytest.mark.parametrize("command", ["volume set-home", "claim move"])
+def test_warning_is_printed_and_the_command_succeeds(scripted_daemon, capsys, command):
     def respond(handler):
         handler.send_response(204)
         handler.send_header("Skep-Warning", "db.1%20still%20serves")
@@ -11,6 +14,6 @@ def test_warning_is_printed_and_the_command_succeeds(scripted_daemon, capsys):
 
     scripted_daemon.responses["/cluster/claims/db.1/move"] = respond
 
-    assert main(["claim", "move", "db.1", "w2"]) == 0
+    assert main([*command.split(), "db.1", "w2"]) == 0
     output = capsys.readouterr()
     assert (output.out, output.err.splitlines()[-1]) == ("db.1\n", "Warning: db.1 still serves")

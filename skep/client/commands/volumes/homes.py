@@ -1,4 +1,4 @@
-"""`skep claim`: list, adopt, move and release claims.
+"""`skep volume homes`, `adopt`, `set-home` and `release`, which have aliases under `skep claim`.
 
 A claim pins a volume, or a slot of a stateful service, to the node that has its data.
 """
@@ -16,7 +16,7 @@ from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_lines, print_warnings
 
 _HEADINGS = ("NAME", "NODE", "VOLUMES", "STATE")
-_CLAIM_HELP = "a name from `skep claim ls`, or SERVICE.SLOT for all data of a slot"
+_CLAIM_HELP = "a name from `skep volume homes`, or SERVICE.SLOT for all data of a slot"
 
 
 def _list(args: argparse.Namespace) -> None:
@@ -47,7 +47,7 @@ def _adopt(args: argparse.Namespace) -> None:
 
 
 def _add_move_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("claims", metavar="CLAIM", nargs="+", help=_CLAIM_HELP)
+    parser.add_argument("claims", metavar="VOLUME", nargs="+", help=_CLAIM_HELP)
     parser.add_argument("node", metavar="NODE", help="the node that now has the volumes")
 
 
@@ -59,7 +59,7 @@ def _move(args: argparse.Namespace) -> None:
 
 
 def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("claims", metavar="CLAIM", nargs="+", help=_CLAIM_HELP)
+    parser.add_argument("claims", metavar="VOLUME", nargs="+", help=_CLAIM_HELP)
 
 
 def _release(args: argparse.Namespace) -> None:
@@ -78,27 +78,28 @@ def _send_claim_change(api: ApiClient, method: str, path: str, **query: str) -> 
 LS = Command(
     description="List the volumes and stateful slots that are pinned to a node, and the reason if "
     "their tasks are waiting.",
-    examples=("skep claim ls", "skep claim ls --format '{{.Name}} {{.Hostname}}'"),
-    add_arguments=partial(add_format_flags, quiet_help="print only the claims' names"),
+    examples=("skep volume homes", "skep volume homes --format '{{.Name}} {{.Hostname}}'"),
+    add_arguments=partial(add_format_flags, quiet_help="print only the names"),
     run=_list,
 )
 ADOPT = Command(
     description="Pin a service's volumes to the node that has them. All services that mount them "
     "then run there; tasks on other nodes are replaced.",
-    examples=("skep claim adopt shop_db", "skep claim adopt shop_db node2"),
+    examples=("skep volume adopt shop_db", "skep volume adopt shop_db node2"),
     add_arguments=_add_adopt_arguments,
     run=_adopt,
 )
-MOVE = Command(
+SET_HOME = Command(
     description="Bind volumes or slots to another node. No data is copied: their tasks start only "
     "once the volumes exist on that node. `skep volume move` also copies the data.",
-    examples=("skep claim move db.1 node3",),
+    examples=("skep volume set-home db.1 node3",),
     add_arguments=_add_move_arguments,
     run=_move,
 )
 RELEASE = Command(
-    description="Let a claim's tasks start on any node, with empty volumes. No volume is deleted.",
-    examples=("skep claim release db.2",),
+    description="Forget a volume's home, so that its tasks start on any node, with empty volumes. "
+    "No volume is deleted.",
+    examples=("skep volume release db.2",),
     add_arguments=_add_release_arguments,
     run=_release,
 )
