@@ -9,6 +9,7 @@
     restic/        backs up volumes to repositories, and fetches them
     cluster/       writes the whole cluster to a repository, and restores it on a new node
     copy/          copies volumes between nodes with rsync
+    safeguards/    free space, mapped files and preconditions, for all of these
     sandbox/       runs rsync or restic on one volume, whose files cannot lead it elsewhere
 
 Invariants:

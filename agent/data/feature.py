@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from agent.data import routes
@@ -13,6 +14,7 @@ from agent.data.env import DataEnv
 from agent.data.handlers import build_handlers
 from agent.data.restic.hooks import recover_hooks
 from agent.data.runner import StepRunner
+from agent.data.safeguards.space import guard_staging_tasks
 from agent.feature import NodeContext, NodeFeature
 from agent.hooks import Hooks
 from agent.peers.client import PeerDialer
@@ -30,7 +32,9 @@ def _create(context: NodeContext) -> Hooks:
         await recover_hooks(env)
         await wait_forever()
 
-    return Hooks(loops={"backup recovery": recover})
+    return Hooks(
+        loops={"backup recovery": recover, "disk reserve": partial(guard_staging_tasks, env)}
+    )
 
 
 FEATURE: Final = NodeFeature(_create, routers=(routes.router, cluster_routes.router))

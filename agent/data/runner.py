@@ -80,6 +80,7 @@ class StepRunner:
             return StepEvent(
                 Error=message,
                 IsRetryable=isinstance(error, Unavailable),
+                LacksSpace=_lacks_space(error),
                 Output=get_output(error),
             )
         except Exception as error:
@@ -100,9 +101,15 @@ async def _end_steps(tasks: list[asyncio.Task[StepEvent]]) -> None:
     await run_to_completion(asyncio.gather(*tasks, return_exceptions=True))
 
 
+def _lacks_space(error: SkepError | OSError) -> bool:
+    if isinstance(error, OSError):
+        return error.errno in (errno.ENOSPC, errno.EDQUOT)
+    return isinstance(error, NoSpaceLeft)
+
+
 def _describe_error(error: SkepError | OSError) -> str:
     if isinstance(error, SkepError):
         return error.message
-    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+    if _lacks_space(error):
         return NoSpaceLeft("write a volume").message
     return str(error) or type(error).__name__

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.data.env import DataEnv, StepProgress
+from agent.data.safeguards.mounts import check_after_stop, check_before_stop
 from engine.volumes import rename, staging
 from skep.api.errors import Conflict
 from skep.api.types.volume_steps import (
@@ -40,7 +41,9 @@ async def check_install(env: DataEnv, step: CheckInstall, _progress: StepProgres
             raise Conflict(f"a volume named {step.Name} exists by now: add --replace")
         staging.get_plain_volume(env.volumes, step.Name)
         if step.IsFinal:
-            staging.check_not_mounted(env.volumes, step.Name)
+            check_after_stop(env, step.Name)
+        else:
+            check_before_stop(env, step.Name)
     if not step.IsFinal:
         await asyncio.to_thread(linux.syncfs, env.volumes.disk.mountpoint(step.Source))
     return StepDone()

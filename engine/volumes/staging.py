@@ -8,7 +8,7 @@ from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 from skep.api.errors import Conflict, Unavailable, Unsupported
 from skep.api.ids import short_id
-from skep.api.labels.table.services import VOLUME_STAGING
+from skep.api.labels.table.services import VOLUME_BACKGROUND, VOLUME_STAGING
 from skep.api.types.volume_steps import build_staging_name
 
 
@@ -48,7 +48,13 @@ def check_not_mounted(env: VolumesEnv, name: str) -> None:
 
 
 async def create_staging(
-    env: VolumesEnv, operation_id: str, index: int, owner: str, *, empty: bool
+    env: VolumesEnv,
+    operation_id: str,
+    index: int,
+    owner: str,
+    *,
+    empty: bool,
+    is_background: bool = False,
 ) -> str:
     """Create an operation's nth staging volume unless it exists, and return its name.
 
@@ -58,9 +64,9 @@ async def create_staging(
     name = build_staging_name(operation_id, index)
     if empty:
         await _discard(env, name, operation_id)
-    record = await create(
-        env, name, driver="local", labels={VOLUME_STAGING.name: operation_id}, owner=owner
-    )
+    labels = {VOLUME_STAGING.name: operation_id}
+    labels |= {VOLUME_BACKGROUND.name: "true"} if is_background else {}
+    record = await create(env, name, driver="local", labels=labels, owner=owner)
     if record.staging_for != operation_id:
         raise Conflict(f"the volume {name} was not created by this operation: remove it")
     check_not_mounted(env, name)

@@ -57,6 +57,11 @@ class VolumeStore:
         """Return the local volumes, sorted by name."""
         return [record for record in self.all() if record.is_local]
 
+    def list_by_prefix(self, prefix: str) -> list[VolumeRecord]:
+        """Return the volumes whose names have a prefix, in no order."""
+        names = [name for name in self._volumes if name.startswith(prefix)]
+        return [record for record in map(self.find, names) if record is not None]
+
     def interrupted_removals(self) -> list[VolumeRecord]:
         """Return the local volumes whose removal was interrupted."""
         return [record for record in self._volumes.values() if record.removing and record.is_local]

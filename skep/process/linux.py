@@ -77,6 +77,9 @@ _IS_X86_64 = os.uname().machine == "x86_64"
 _SYS_PIVOT_ROOT = 155 if _IS_X86_64 else 41
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_OPENAT2 = 428, 429, 437  # the same on every architecture
 _SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN, _SYS_MOUNT_SETATTR = 424, 434, 442
+_SYS_IOPRIO_SET = 251 if _IS_X86_64 else 30
+_IOPRIO_WHO_PROCESS, _IOPRIO_IDLE = 1, 3 << 13
+_TMPFS_MAGIC = 0x01021994
 _SYS_PIDFD_GETFD = 438
 _SYS_X32_GETPID = 0x40000000 + 39
 
@@ -182,6 +185,18 @@ def syncfs(directory: StrPath) -> None:
         _check(_libc.syncfs(descriptor), directory)
     finally:
         os.close(descriptor)
+
+
+def is_tmpfs(path: StrPath) -> bool:
+    """Return whether a path is on a tmpfs."""
+    fields = (ctypes.c_long * 32)()  # a `struct statfs`, which begins with the type
+    _check(_libc.statfs(_encode(path), fields), path)
+    return bool(fields[0] == _TMPFS_MAGIC)
+
+
+def set_idle_io_priority() -> None:
+    """Put this thread, and its future children, into the idle class of the I/O scheduler."""
+    _check(_syscall(_SYS_IOPRIO_SET, _IOPRIO_WHO_PROCESS, 0, _IOPRIO_IDLE), "ioprio_set")
 
 
 def punch_hole(fd: int, offset: int, length: int) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import hmac
 import secrets
-import time
 from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
@@ -13,19 +12,18 @@ from agent.data.copy.core.rsync import SILENCE_TIMEOUT_S
 from agent.data.copy.programs import Relay, list_files, send_files
 from agent.data.copy.wire import VOLUMES_SERVICE, VolumeReply, VolumeRequest
 from agent.data.env import DataEnv, StepProgress
+from agent.data.safeguards.mapped_files import settle_files
+from agent.data.safeguards.mounts import check_after_stop, check_before_stop
 from agent.data.sandbox.process import VolumeMount, find_program
 from agent.peers.server import PeerCall, PeerServer
 from agent.peers.wire import decode_message, write_message
-from engine.volumes.staging import check_not_mounted, get_plain_volume
-from skep.api.errors import Conflict, Forbidden, Internal, SkepError, Unavailable
+from engine.volumes.staging import get_plain_volume
+from skep.api.errors import Conflict, Forbidden, SkepError, Unavailable
 from skep.api.types.volume_steps import OfferVolumes, VolumeDefinition, VolumeOffer
-from skep.process import linux
 from skep.process.tasks import wait_first
 
 _TICKET_BYTES: Final = 32
 _KEEP_ALIVE_INTERVAL_S: Final = 1.0
-# Longer than a tick of any file system's clock, and than a write that has set the time already.
-_SETTLE_S: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +50,9 @@ class CopySource:
             )
         find_program("rsync")
         records = [get_plain_volume(env.volumes, name) for name in step.Volumes]
-        for name in step.Volumes if step.IsFinal else ():
-            check_not_mounted(env.volumes, name)
+        check = check_after_stop if step.IsFinal else check_before_stop
+        for name in step.Volumes:
+            check(env, name)
         self.withdraw(step.OperationID)
         offer = self._offers[step.OperationID] = _Offer(step)
         return VolumeOffer(
@@ -92,7 +91,7 @@ class CopySource:
         if node_id != offer.step.PeerNodeID or request.volume not in offer.step.Volumes:
             raise Forbidden("the ticket is for another node or another volume")
         if offer.step.IsFinal:
-            check_not_mounted(self._env.volumes, request.volume)
+            check_after_stop(self._env, request.volume)
         return offer
 
 
@@ -112,19 +111,15 @@ async def _send_listing(call: PeerCall, volume: VolumeMount, *, is_live: bool) -
         async with asyncio.timeout(SILENCE_TIMEOUT_S):
             await write_message(call.writer, VolumeReply(data=data))
 
-    async def keep_alive() -> None:
+    async def keep_alive() -> NoReturn:
         while True:
             await asyncio.sleep(_KEEP_ALIVE_INTERVAL_S)
             await send(b"")
 
-    async def sync_and_list() -> None:
-        if is_live:
-            try:
-                await asyncio.to_thread(linux.syncfs, volume.path)
-            except OSError as error:
-                raise Internal(f"cannot sync the volume to disk: {error.strerror}") from error
+    async def settle_and_list() -> int:
+        settled_before_s = await settle_files(volume.path, is_live=is_live)
         await list_files(volume, send, is_live=is_live)
+        return settled_before_s
 
-    settled_before_s = int(time.time()) - _SETTLE_S if is_live else 0
-    await wait_first(sync_and_list(), keep_alive())
+    settled_before_s = await wait_first(settle_and_list(), keep_alive())
     await write_message(call.writer, VolumeReply(is_last=True, settled_before_s=settled_before_s))

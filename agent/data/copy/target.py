@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from contextlib import ExitStack
-from typing import Final
 
 from agent.data.copy.core.listing import (
     Totals,
@@ -19,16 +17,15 @@ from agent.data.copy.remote import RemoteVolume
 from agent.data.copy.staging_files import StaleFiles, invalidate_copies
 from agent.data.copy.volume_pass import VolumePass
 from agent.data.env import DataEnv, StepProgress
+from agent.data.safeguards.mounts import check_before_stop
+from agent.data.safeguards.space import check_space, stop_at_reserve
 from agent.data.sandbox.process import VolumeMount, find_program
 from agent.peers.client import PeerDialer
 from engine.volumes.staging import create_staging, get_plain_volume
-from skep.api.errors import NoSpaceLeft, Unsupported
-from skep.api.types.volume_steps import CopyResult, CopyVolumes
+from skep.api.errors import Unsupported
+from skep.api.types.volume_steps import CopyResult, CopyVolumes, build_staging_name
 from skep.process import linux
 from skep.process.tasks import finish_in_thread, run_concurrently
-
-# A copy must not fill the disk to the point where the node's other tasks fail.
-_RESERVE_BYTES: Final = 64 << 20
 
 
 class CopyTarget:
@@ -46,13 +43,14 @@ class CopyTarget:
         """Run one pass over all volumes. Errors: Unavailable if a retry may succeed."""
         find_program("rsync")
         stamps = self._copied_stamps.setdefault(step.OperationID, {})
+        name = build_staging_name(step.OperationID, 0)  # all volumes are on its disk
         with ExitStack() as files:
             passes = [
                 await self._prepare(env, step, index, files, progress)
                 for index in range(len(step.Offer.Volumes))
             ]
-            if not step.IsFinal:
-                await _check_space(passes)
+            if passes and not step.IsFinal:
+                await check_space(env, name, *await _measure_missing(passes))
             work = []
             for volume in passes:
                 entries = select_stale(volume.listing, stamps.get(volume.remote.name, set()))
@@ -61,9 +59,10 @@ class CopyTarget:
                 work.append((volume, stale))
             for volume, stale in work:
                 if step.IsFinal:
-                    await _run_final(volume, stale)
+                    await stop_at_reserve(env, name, _run_final(volume, stale))
                 else:
-                    stamps[volume.remote.name] = await _run_live(volume, stale)
+                    copied = await stop_at_reserve(env, name, _run_live(volume, stale))
+                    stamps[volume.remote.name] = copied
         total_bytes = sum(volume.totals.disk_bytes for volume in passes)
         return CopyResult(TotalBytes=total_bytes, CopiedBytes=progress.done_bytes)
 
@@ -73,6 +72,7 @@ class CopyTarget:
         volume = step.Offer.Volumes[index]
         if env.volumes.store.find(volume.Name) is not None:
             get_plain_volume(env.volumes, volume.Name)  # or the install would fail, after the stop
+            check_before_stop(env, volume.Name)
         name = await create_staging(env.volumes, step.OperationID, index, volume.Owner, empty=False)
         staging = env.build_mount(name, is_writable=True)
         remote = RemoteVolume(self._dialer, step, volume.Name)
@@ -105,17 +105,13 @@ def _check_owners(name: str, totals: Totals, staging: VolumeMount) -> None:
         )
 
 
-async def _check_space(passes: list[VolumePass]) -> None:
-    needed_bytes = _RESERVE_BYTES
+async def _measure_missing(passes: list[VolumePass]) -> tuple[int, int]:
+    """Return the bytes and the inodes that the staging volumes still lack."""
+    needed_bytes = needed_inodes = 0
     for volume in passes:
         with create_listing(volume.staging.path.parent) as present:
             await list_files(volume.staging, present.append, is_live=False)
             present_totals = await finish_in_thread(compute_totals, present)
         needed_bytes += volume.totals.disk_bytes - present_totals.disk_bytes
-    for volume in passes[:1]:
-        space = await asyncio.to_thread(os.statvfs, volume.staging.path)
-        if (free_bytes := space.f_bavail * space.f_frsize) < needed_bytes:
-            raise NoSpaceLeft(
-                f"the copy needs {needed_bytes >> 20} MiB more, and {free_bytes >> 20} MiB are "
-                "free: free some space on this node, or choose another node"
-            )
+        needed_inodes += volume.totals.inode_count - present_totals.inode_count
+    return needed_bytes, needed_inodes

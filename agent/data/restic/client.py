@@ -57,10 +57,12 @@ class Restic:
              ProgramMissing, OSError, and another SkepError for any other failure.
     """
 
-    def __init__(self, access: RepositoryAccess, data_root: Path) -> None:
+    def __init__(
+        self, access: RepositoryAccess, data_root: Path, *, is_background: bool = False
+    ) -> None:
         self._access = access
         self._address = describe_address(access.Address)
-        self._runner = CommandRunner(access, data_root)
+        self._runner = CommandRunner(access, data_root, is_background=is_background)
 
     async def open(self, *, may_create: bool = False) -> str:
         """Return the repository's id, which must be the expected one.

@@ -7,6 +7,7 @@ import os
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic.client import Restic
 from agent.data.restic.losses import list_restore_losses, survey_volume
+from agent.data.safeguards.space import check_space, stop_at_reserve
 from agent.data.sandbox.process import VolumeMount
 from engine.volumes.staging import create_staging
 from skep.api.errors import Internal
@@ -17,13 +18,21 @@ from skep.process.tasks import finish_in_thread
 
 async def fetch_snapshot(env: DataEnv, step: FetchSnapshot, progress: StepProgress) -> StepDone:
     """Fill an empty staging volume, compare it with the snapshot's receipt, and sync it."""
-    restic = Restic(step.Repository, env.data_root)
+    restic = Restic(step.Repository, env.data_root, is_background=step.IsBackground)
     await restic.open()
-    name = await create_staging(env.volumes, step.OperationID, step.Index, step.Owner, empty=True)
+    name = await create_staging(
+        env.volumes,
+        step.OperationID,
+        step.Index,
+        step.Owner,
+        empty=True,
+        is_background=step.IsBackground,
+    )
     mount = env.build_mount(name, is_writable=True)
     progress.update(0, step.Snapshot.SizeBytes)
     fetch = _fetch_dump if step.Snapshot.IsDump else _fetch_files
-    warnings = await fetch(restic, step.Snapshot, mount, progress)
+    await check_space(env, name, step.Snapshot.SizeBytes)
+    warnings = await stop_at_reserve(env, name, fetch(restic, step.Snapshot, mount, progress))
     await finish_in_thread(linux.syncfs, mount.path)
     progress.update(step.Snapshot.SizeBytes, step.Snapshot.SizeBytes)
     return StepDone(warnings)

@@ -38,6 +38,7 @@ class Invocation:
 
     max_retries:  end restic when one request has failed this often. It would go on for 15 minutes.
     has_own_pids: hide the node's other processes from it.
+    is_background: use one core, at the lowest priority.
     """
 
     arguments: Sequence[str]
@@ -46,6 +47,7 @@ class Invocation:
     consume: Write | None = None
     max_retries: int = 7
     has_own_pids: bool = False
+    is_background: bool = False
 
 
 async def run_restic(
@@ -57,6 +59,8 @@ async def run_restic(
     """
     errors = ErrorLog(access)
     variables = await asyncio.to_thread(_build_variables, access, cache)
+    if invocation.is_background:
+        variables["GOMAXPROCS"] = "1"  # a nice value does not count against other cgroups
     with ExitStack() as files:
         # restic may exit before it has passed on ssh's errors, so ssh writes them to a file.
         ssh_log = _share(files, "")
@@ -69,7 +73,8 @@ async def run_restic(
             invocation.mount,
             variables=variables,
             stdin=PIPE if invocation.produce else DEVNULL,
-            grace_s=_GRACE_S,
+            is_background=invocation.is_background,
+            grace_s=0.0 if "--no-lock" in invocation.arguments else _GRACE_S,
             hostname=hostname,
         ) as process:
             exit_code = await wait_first(

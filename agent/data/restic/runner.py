@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 from typing import Final, NoReturn
@@ -37,7 +38,10 @@ class _Config(Struct, frozen=True):
 class CommandRunner:
     """Runs the commands of `Restic`, and keeps the repository's files in the data root."""
 
-    def __init__(self, access: RepositoryAccess, data_root: Path) -> None:
+    def __init__(
+        self, access: RepositoryAccess, data_root: Path, *, is_background: bool = False
+    ) -> None:
+        self._is_background = is_background
         self._access = access
         self._address = describe_address(access.Address)
         # By address, so that a repository that claims another's id cannot spoil that one's cache.
@@ -107,6 +111,7 @@ class CommandRunner:
 
     async def run(self, invocation: Invocation, hostname: str = "") -> None:
         """Run a command for as long as it takes, provided that the repository answers."""
+        invocation = replace(invocation, is_background=self._is_background)
         try:
             work = run_restic(self._access, self._cache, invocation, hostname)
             await wait_first(work, self._watch())

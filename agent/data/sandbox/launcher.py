@@ -14,6 +14,7 @@ import signal
 import socket
 import stat
 import sys
+from contextlib import suppress
 from typing import Final, TypedDict
 
 from engine.core.id_maps import IdMaps
@@ -22,6 +23,7 @@ from skep.process import linux
 VOLUME_PATH: Final = "/skep-volume"
 
 _EXIT_NO_SANDBOX: Final = 125
+_LOWEST_PRIORITY: Final = 19
 _CHANNEL_FD: Final = 3
 _NEW_ROOT: Final = "/tmp"  # noqa: S108 - only a mount point, in a private namespace
 _PROGRAM_PATHS: Final = ("/bin", "/lib", "/lib64", "/usr", "/etc/ld.so.cache", "/dev/null")
@@ -37,6 +39,7 @@ class SandboxPlan(TypedDict):
     is_writable: bool
     id_maps: str
     is_isolated: bool
+    is_background: bool
     target: str
     hostname: str
     files: dict[str, str]
@@ -47,6 +50,8 @@ def _launch(plan: SandboxPlan, command: list[str]) -> None:
     linux.set_parent_death_signal(signal.SIGKILL)
     if os.getppid() != plan["daemon_pid"]:
         raise OSError("the daemon has exited")
+    if plan["is_background"]:
+        _lower_priority()
     if plan["hostname"]:
         linux.unshare(linux.CLONE_NEWUTS)
         socket.sethostname(plan["hostname"])
@@ -67,6 +72,14 @@ def _launch(plan: SandboxPlan, command: list[str]) -> None:
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
         signal.signal(number, signal.SIG_DFL)
     os.execv(program, command)  # noqa: S606 - the daemon has chosen the program
+
+
+def _lower_priority() -> None:
+    os.setpriority(os.PRIO_PROCESS, 0, _LOWEST_PRIORITY)
+    linux.set_idle_io_priority()
+    # Where the kernel groups processes by session, a nice value counts only within the session.
+    with suppress(OSError), open("/proc/self/autogroup", "w") as file:
+        file.write(str(_LOWEST_PRIORITY))
 
 
 def _change_root(plan: SandboxPlan, host_paths: list[str]) -> None:

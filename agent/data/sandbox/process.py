@@ -62,6 +62,7 @@ async def run_in_sandbox(
     volume: VolumeMount | None = None,
     *,
     is_isolated: bool = False,
+    is_background: bool = False,
     variables: Mapping[str, str] | None = None,
     files: Mapping[str, str] | None = None,
     stdin: int = DEVNULL,
@@ -76,6 +77,7 @@ async def run_in_sandbox(
     If the sandbox cannot be built, the process writes the reason to stderr and exits with 125.
     volume:       appears at its target, which is also the working directory.
     is_isolated:  hide the host's network, processes and files, apart from its programs.
+    is_background: take the lowest CPU and I/O priority.
     variables:    the whole environment, apart from a default for PATH.
     files:        texts by path, for an isolated sandbox. They appear in an argument list.
     channel_fd:   becomes descriptor 3, since a shell can name only those below 10.
@@ -90,6 +92,7 @@ async def run_in_sandbox(
         "is_writable": volume is not None and volume.is_writable,
         "id_maps": volume.id_maps.to_text() if volume and volume.id_maps else "",
         "is_isolated": is_isolated,
+        "is_background": is_background,
         "target": volume.target if volume else "",
         "hostname": hostname,
         "files": dict(files or {}),

@@ -37,6 +37,10 @@ class StepFailed(Conflict):
         self.output = select_last_lines(output)
 
 
+class StepLacksSpace(StepFailed):
+    """A node has no room for a step's data. Nodes before 0.5.0 report a plain failure."""
+
+
 def check_node_release(node: Node) -> None:
     """Refuse a node that cannot take steps. Errors: StepFailed."""
     if not has_engine_0_4(node):
@@ -72,6 +76,8 @@ async def run_step(
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise StepFailed(f"the response of {name} is malformed") from error
     message = f"{name}: {sanitize_line(event.Error[:_MAX_ERROR_LENGTH])}"
+    if event.LacksSpace:
+        raise StepLacksSpace(message)
     raise Unavailable(message) if event.IsRetryable else StepFailed(message, event.Output)
 
 

@@ -23,6 +23,7 @@ class StepEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A line of a step's response. The last line has either `Result` or `Error`.
 
     IsRetryable:  the error may pass by itself, as that of a lost connection does.
+    LacksSpace:   the node's disk has no room for the data beside its reserve.
     Output:       the last lines of the user's command that has caused the error.
     """
 
@@ -31,6 +32,7 @@ class StepEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Result: Raw = Raw()
     Error: str = ""
     IsRetryable: bool = False
+    LacksSpace: bool = False
     Output: list[str] = field(default_factory=list)
 
 
@@ -48,9 +50,12 @@ class VolumeDefinition(Struct, frozen=True, kw_only=True):
     Labels: dict[str, str] = field(default_factory=dict)
 
 
+STAGING_PREFIX: Final = "skep-staging-"
+
+
 def build_staging_name(operation_id: str, index: int) -> str:
     """Return the name of the volume in which an operation prepares the data of its nth volume."""
-    return f"skep-staging-{operation_id}-{index}"
+    return f"{STAGING_PREFIX}{operation_id}-{index}"
 
 
 # Moves
@@ -229,7 +234,7 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     Dump, Before, After:  shell commands that run in the container. `After` runs whenever `Before`
                           has begun, also if the step is interrupted.
     IsWarmUp:      only upload the data, so that the next backup of this operation is short.
-    IsStopped:     fail if a container runs with the volume.
+    IsStopped:     fail if a running container can write to the volume.
     """
 
     OperationID: str
@@ -261,6 +266,8 @@ class FetchSnapshot(Struct, frozen=True, kw_only=True, tag=True):
     """Restore a snapshot into the operation's nth staging volume, verified and synced to disk.
 
     A dump becomes the file `DUMP_FILE`, which all users can read. Result: `StepDone`.
+    IsBackground:  run at the lowest priority. All of the operation's staging volumes, and the
+                   tasks that mount them, then leave a larger reserve on the disk.
     """
 
     OperationID: str
@@ -268,6 +275,7 @@ class FetchSnapshot(Struct, frozen=True, kw_only=True, tag=True):
     Owner: str
     Repository: RepositoryAccess
     Snapshot: Snapshot
+    IsBackground: bool = False
 
 
 class CreateStaging(Struct, frozen=True, kw_only=True, tag=True):

@@ -14,11 +14,11 @@ from types import SimpleNamespace
 import pytest
 from msgspec import structs
 
-from agent.data.copy import source as source_module
 from agent.data.copy import volume_pass
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
+from agent.data.safeguards import mapped_files
 from agent.peers.client import PeerDialer
 from agent.peers.server import PeerServer
 from engine.adapters.mounts import detach, mount_private_tmpfs
@@ -47,7 +47,8 @@ class CopyNode:
         id_maps = IdMaps.from_text(f"0:{offset}:65536;0:{offset}:65536;") if offset else None
         volumes = replace(VolumesHarness().env, disk=LocalVolumeDisk(root, (offset, offset)))
         settings = SimpleNamespace(current=SimpleNamespace(id_maps=id_maps))
-        self.env = DataEnv(SimpleNamespace(volumes=volumes, settings=settings))
+        store = SimpleNamespace(find={}.get)
+        self.env = DataEnv(SimpleNamespace(volumes=volumes, store=store, settings=settings))
         certificates = FakeCertificates()
         issued = authority.issue(Identity(name, CertificateRole.WORKER, "cluster"))
         certificates.credentials = issued.credentials(authority.certificate)
@@ -120,7 +121,7 @@ async def move(moves):
 @pytest.fixture
 def settle_at_once(monkeypatch):
     """Count all files as settled, as if they were written long before the first pass."""
-    monkeypatch.setattr(source_module, "_SETTLE_S", -2)
+    monkeypatch.setattr(mapped_files, "_SETTLE_S", -2)
 
 
 def rewrite_unnoticeably(path, text):
@@ -261,7 +262,7 @@ async def test_pass_resumes_after_a_broken_link(move, should_close, reason):
 
 
 @pytest.mark.parametrize(
-    ("is_final", "reason"), [(False, "needs 72 MiB more"), (True, "free some")]
+    ("is_final", "reason"), [(False, "needs 9 MiB more.* 64 are reserved"), (True, "free some")]
 )
 async def test_lack_of_space_is_named(move, is_final, reason):
     (move.data / "rows").write_bytes(b"x" * (8 << 20))

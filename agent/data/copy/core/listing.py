@@ -58,6 +58,7 @@ class Totals(NamedTuple):
     max_file_bytes: int
     max_uid: int
     max_gid: int
+    inode_count: int
 
 
 def parse_listing(chunks: Iterable[bytes]) -> Iterator[Entry]:
@@ -88,11 +89,14 @@ def _parse_entry(record: bytes) -> Entry:
 def compute_totals(entries: Iterable[Entry]) -> Totals:
     """Return the totals of a listing."""
     disk_bytes = max_file_bytes = max_uid = max_gid = 0
+    inode_count = 0.0
     for entry in entries:
+        name_count = 1 if entry.kind == b"d" else entry.link_count
+        inode_count += 1 / name_count
         max_file_bytes = max(max_file_bytes, entry.size_bytes)
-        disk_bytes += entry.disk_bytes // (1 if entry.kind == b"d" else entry.link_count)
+        disk_bytes += entry.disk_bytes // name_count
         max_uid, max_gid = max(max_uid, entry.uid), max(max_gid, entry.gid)
-    return Totals(disk_bytes, max_file_bytes, max_uid, max_gid)
+    return Totals(disk_bytes, max_file_bytes, max_uid, max_gid, round(inode_count))
 
 
 def collect_settled_stamps(entries: Iterable[Entry], settled_before_s: int) -> set[int]:

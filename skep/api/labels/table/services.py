@@ -295,6 +295,16 @@ VOLUME_STAGING: Final = Label(
     is_internal=True,
     help="The move or restore that prepares data in this volume, and deletes it if it fails.",
 )
+VOLUME_BACKGROUND: Final = Label(
+    name="skep.staging-in-background",
+    type=text("true"),
+    topic=DATA,
+    since="0.5.0",
+    scopes=(LabelScope.VOLUME,),
+    is_raw=True,
+    is_internal=True,
+    help="Marks a staging volume whose operation leaves a larger part of the disk free.",
+)
 VOLUME_COPY_OF: Final = Label(
     name="skep.copy-of",
     type=text("the name of a volume"),

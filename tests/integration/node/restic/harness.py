@@ -76,9 +76,9 @@ class BackupNode:
         defaults |= {"ClusterID": "c1", "WriterID": "w1"}
         return await self.take(steps.BackUpVolume, OperationID="op", **(defaults | fields))
 
-    async def fetch(self, snapshot: steps.Snapshot) -> tuple[Path, list[str]]:
+    async def fetch(self, snapshot: steps.Snapshot, **fields) -> tuple[Path, list[str]]:
         """Restore a snapshot; return the staging volume's path, and the warnings."""
-        fields = {"OperationID": "op", "Index": 0, "Owner": "shop", "Snapshot": snapshot}
+        fields |= {"OperationID": "op", "Index": 0, "Owner": "shop", "Snapshot": snapshot}
         done = await self.take(steps.FetchSnapshot, **fields)
         return self.env.volumes.disk.mountpoint(steps.build_staging_name("op", 0)), done.Warnings
 
@@ -86,10 +86,10 @@ class BackupNode:
         """Return the snapshots that the leader would get."""
         return await self.take(steps.ListSnapshots)
 
-    async def start_container(self) -> str:
+    async def start_container(self, bind: str = "data:/data", **fields) -> str:
         """Start a container with the volume at /data, and return its id."""
-        host = {"Binds": ["data:/data"], "NetworkMode": "none"}
-        config = {"Image": "busybox", "Cmd": ["sleep", "1000"], "HostConfig": host}
+        host = {"Binds": [bind], "NetworkMode": "none"}
+        config = {"Image": "busybox", "Cmd": ["sleep", "1000"], "HostConfig": host, **fields}
         request = msgspec.convert(config, ContainerCreateRequest)
         created = await create_container(self.env.containers, request, admission=UNRESTRICTED)
         await start(self.env.containers, created.Id)

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.data.env import StepProgress
+from agent.data.env import DataEnv, StepProgress
 from agent.data.staging import check_install
 from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
@@ -30,7 +30,8 @@ async def volumes(tmp_path):
 
 async def check(volumes, name, **fields):
     step = CheckInstall(OperationID="op", Source="skep-staging-op-0", Name=name, **fields)
-    return await check_install(SimpleNamespace(volumes=volumes), step, StepProgress())
+    containers = SimpleNamespace(volumes=volumes, store=SimpleNamespace(find={}.get))
+    return await check_install(DataEnv(containers), step, StepProgress())
 
 
 async def test_volume_that_the_managers_did_not_know_is_not_replaced(volumes) -> None:

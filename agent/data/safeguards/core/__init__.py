@@ -1,0 +1,1 @@
+"""Decisions of the safeguards, without I/O."""

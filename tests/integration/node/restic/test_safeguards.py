@@ -1,0 +1,95 @@
+"""Backups and restores leave room on the disk, and fail before a stop rather than after it."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from agent.data.env import StepProgress
+from agent.data.handlers import HANDLERS
+from agent.data.runner import StepRunner
+from agent.data.safeguards.space import guard_staging_tasks
+from agent.data.sandbox.process import run_in_sandbox
+from agent.data.staging import check_install
+from engine.adapters.mounts import detach, mount_private_tmpfs
+from engine.containers.wait import wait
+from engine.volumes.staging import create_staging
+from skep.api.errors import NoSpaceLeft, Unavailable
+from skep.api.reasons.tasks import TaskReason, parse_task_error
+from skep.api.types import volume_steps as steps
+from skep.process.tasks import wait_first
+
+TASK = {"com.docker.swarm.task": ""}
+
+
+@pytest.fixture
+def disk(node):
+    """Put the node's volumes on a disk of 150 MiB, of which 64 or 128 are reserved."""
+    root = node.volume.parent.parent
+    mount_private_tmpfs(root, 150 << 20)
+    node.volume.mkdir(parents=True)
+    yield root
+    detach(root)
+
+
+async def test_snapshot_that_does_not_fit_is_refused_before_it_is_written(node, disk):
+    (node.volume / "rows").write_bytes(b"x" * (20 << 20))
+    await node.create_repository()
+    snapshot = await node.back_up()
+    staging, _ = await node.fetch(snapshot)
+    fields = {"OperationID": "op", "Index": 0, "Owner": "", "Repository": node.access}
+    step = steps.FetchSnapshot(**fields, Snapshot=snapshot, IsBackground=True)
+
+    *_, event = [event async for event in StepRunner(node.env, HANDLERS).run(step)]
+
+    assert (event.LacksSpace, event.IsRetryable, [*staging.iterdir()]) == (True, False, [])
+    assert "needs 20 MiB more" in event.Error
+
+
+async def test_fetch_that_outgrows_its_estimate_stops_at_the_reserve(node, disk):
+    await node.create_repository()
+    dump = "head -c 140000000 /dev/zero"
+    snapshot = await node.back_up(ContainerID=await node.start_container(), Dump=dump)
+
+    with pytest.raises(NoSpaceLeft, match="down to the 128 MiB"):
+        await node.fetch(replace(snapshot, SizeBytes=1), IsBackground=True)
+
+
+@pytest.mark.parametrize(("is_background", "size_mib"), [(False, 90), (True, 30)])
+async def test_node_ends_a_task_at_the_reserve_and_frees_its_space(
+    node, disk, is_background, size_mib
+):
+    volumes, containers = node.env.volumes, node.env.containers
+    await create_staging(volumes, "op", 1, "", empty=True, is_background=is_background)
+    name = await create_staging(volumes, "op", 0, "", empty=True)
+    production = await node.start_container(Labels=TASK)
+    command = ["sh", "-c", f"head -c {size_mib << 20} /dev/zero >/data/rows; sleep 1000"]
+    load = await node.start_container(f"{name}:/data", Cmd=command, Labels=TASK)
+
+    async with asyncio.timeout(60):
+        is_discarded = volumes.store.changed.wait_for(lambda: volumes.store.find_any(name) is None)
+        await wait_first(guard_staging_tasks(node.env), is_discarded)
+
+    result = await wait(containers, load)()
+    assert result.StatusCode == 137
+    assert parse_task_error(result.Error.Message) == {TaskReason.DISK_FULL}
+    assert containers.store.get(production).state.has_process
+
+
+async def test_background_program_has_the_lowest_priorities():
+    async with run_in_sandbox(["sh", "-c", "nice; ionice"], is_background=True) as process:
+        output, _ = await process.communicate()
+
+    assert output.split() == [b"19", b"idle"]
+
+
+async def test_reader_fails_a_restore_before_the_stop_unless_it_is_a_task(node):
+    name = await create_staging(node.env.volumes, "op", 0, "", empty=True)
+    step = steps.CheckInstall(OperationID="op", Source=name, Name="data", MayReplace=True)
+    await node.start_container(Labels=TASK)
+    assert await check_install(node.env, step, StepProgress()) == steps.StepDone()
+
+    await node.start_container("data:/data:ro")
+
+    with pytest.raises(Unavailable, match="containers that are not tasks"):
+        await check_install(node.env, step, StepProgress())
