@@ -96,7 +96,10 @@ def test_lines_of_a_secret_are_variables_and_no_plan_prints_a_value(swarm: Clust
     deploy: {update_config: {monitor: 1ms}, rollback_config: {monitor: 1ms}}
     env_file:"""
     (home / "file.yaml").write_text(example("use-secrets.md", "env-stack", {"env_file:": quick}))
-    command = {"env_file:": quick, "sops -d production.enc.env": "cat production.env"}
+    command = {
+        "env_file:": quick,
+        "sops -d --output-type json production.enc.env": "cat production.env",
+    }
     (home / "command.yaml").write_text(example("secrets.md", "command-stack", command))
     (home / "production.env").write_text(f"\ufeffexport A='{value}\r\n1'\r\nOWN=lost\r\n")
     deploy = f"echo PLAIN={value}-$V > .env; skep stack deploy --resolve-image never env -c"
