@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import os
+from contextlib import ExitStack, suppress
+from pathlib import Path, PurePosixPath
 
 from agent.data.env import DataEnv, StepProgress
 from agent.data.safeguards.mounts import check_after_stop, check_before_stop
@@ -22,8 +25,30 @@ from skep.process import linux
 
 async def create_staging(env: DataEnv, step: CreateStaging, _progress: StepProgress) -> StepDone:
     """Create a staging volume, or empty it."""
-    await staging.create_staging(env.volumes, step.OperationID, step.Index, step.Owner, empty=True)
+    name = await staging.create_staging(
+        env.volumes, step.OperationID, step.Index, step.Owner, empty=True
+    )
+    for folder in step.Folders:
+        await asyncio.to_thread(_create_folder, env.volumes.disk.mountpoint(name), folder)
     return StepDone()
+
+
+def _create_folder(root: Path, folder: str) -> None:
+    """Create a folder in a new volume, with the volume's owner, which may be a remapped root."""
+    parts = PurePosixPath(os.path.normpath(folder)).parts
+    if folder.startswith("/") or ".." in parts or "\0" in folder:
+        raise Conflict(f"the subpath {folder!r} is not inside its volume")
+    with ExitStack() as stack:
+        parent = os.open(root, os.O_DIRECTORY)
+        stack.callback(os.close, parent)
+        owner = os.fstat(parent)
+        for part in parts:
+            with suppress(FileExistsError):
+                os.mkdir(part, dir_fd=parent)
+            parent = os.open(part, os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+            stack.callback(os.close, parent)
+            os.fchown(parent, owner.st_uid, owner.st_gid)
+            os.fchmod(parent, 0o755)
 
 
 async def discard_staging(env: DataEnv, step: DiscardStaging, _progress: StepProgress) -> StepDone:

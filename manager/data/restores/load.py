@@ -1,4 +1,4 @@
-"""Load a fetched dump into a staging volume, by a one-off task that outlives a leader."""
+"""Load a fetched dump into staging volumes, by a one-off task that outlives a leader."""
 
 from __future__ import annotations
 
@@ -8,16 +8,28 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.data.operations.driver import OperationRun
+from manager.data.operations.steps import StepLacksSpace
 from manager.data.operations.task_output import read_last_lines
-from manager.data.restores.core.load_task import build_load_task, explain_load
+from manager.data.restores.core.load_script import describe_lost_writes
+from manager.data.restores.core.load_task import (
+    build_load_task,
+    explain_load,
+    list_other_paths,
+    list_subpaths,
+    map_loaded_targets,
+)
 from manager.data.restores.core.progress import get_restore, update_volume
+from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.state.core.transaction import Transaction
+from manager.state.objects.restore import DumpLoad
+from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_LOAD
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_steps import CreateStaging, StepDone, build_staging_name
 
@@ -27,46 +39,68 @@ _LOAD_TIMEOUT_S: Final = 48 * 3600.0
 async def load_dump(run: OperationRun, index: int, dump_index: int, owner: str) -> None:
     """Start the task of the nth volume unless it exists, and wait until it has succeeded.
 
-    The loop of one-off tasks deletes it once the operation has ended.
+    The task also fills the other volumes of the same dump, which get its id. The loop of one-off
+    tasks deletes it once the operation has ended.
     Errors:  Conflict, Unavailable.
     """
-    if not _get_task_id(run.operation, index):
-        step = CreateStaging(OperationID=run.id, Index=index, Owner=owner)
-        await run.step(run.operation.target_node_id, step, StepDone)
-        await run.update(partial(_create_task, index, dump_index, new_object_id()))
-    task_id = _get_task_id(run.operation, index)
+    load = _get_load(run.operation, index)
+    service = _require_service(run.view(), load)
+    targets = map_loaded_targets(service, get_restore(run.operation).volumes, load)
+    if not load.task_id:
+        for n, target in targets.items():
+            folders = list_subpaths(service, target)
+            step = CreateStaging(OperationID=run.id, Index=n, Owner=owner, Folders=folders)
+            await run.step(run.operation.target_node_id, step, StepDone)
+        load = replace(load, task_id=new_object_id())
+        await run.update(partial(_create_task, load, targets, dump_index))
+    task_id = load.task_id
     await run.wait_while(lambda view: explain_load(view.tasks.get(task_id)), _LOAD_TIMEOUT_S)
     task = run.view().tasks.get(task_id)
+    if task is not None and TaskReason.DISK_FULL in task.reasons:
+        raise StepLacksSpace(f"the dump cannot be loaded: {_explain_failure(task)}")
     if task is None or task.status.State is not TaskState.COMPLETE:
         await run.keep_output(await read_last_lines(run, task))
         raise Conflict(f"the command of {BACKUP_LOAD.name} has failed: {_explain_failure(task)}")
+    if paths := list_other_paths(service, [*targets.values()]):
+        output = "\n".join(await read_last_lines(run, task))
+        for note in map(describe_lost_writes, paths):
+            if note in output:
+                await run.add_note(f"warning: {note}")
 
 
-def _get_task_id(operation: VolumeOperation, index: int) -> str:
+def _get_load(operation: VolumeOperation, index: int) -> DumpLoad:
     load = get_restore(operation).volumes[index].load
-    return load.task_id if load else ""
+    assert load is not None
+    return load
+
+
+def _require_service(state: State, load: DumpLoad) -> Service:
+    service = state.services.get(load.service_id)
+    if service is None or service.is_removed or service.spec.TaskTemplate.ContainerSpec is None:
+        raise Conflict("the service that should load the dump was removed")
+    return service
 
 
 def _create_task(
-    index: int, dump_index: int, task_id: str, tx: Transaction, operation: VolumeOperation
+    load: DumpLoad,
+    targets: dict[int, str],
+    dump_index: int,
+    tx: Transaction,
+    operation: VolumeOperation,
 ) -> VolumeOperation:
-    load = get_restore(operation).volumes[index].load
-    assert load is not None
-    service = tx.services.get(load.service_id)
-    if service is None or service.is_removed or service.spec.TaskTemplate.ContainerSpec is None:
-        raise Conflict("the service that should load the dump was removed")
-    load = replace(load, task_id=task_id)
     task = build_load_task(
-        service,
+        _require_service(tx, load),
         load,
         operation_id=operation.id,
         node_id=operation.target_node_id,
-        data_volume=build_staging_name(operation.id, index),
+        data_volumes={path: build_staging_name(operation.id, n) for n, path in targets.items()},
         dump_volume=build_staging_name(operation.id, dump_index),
         now_ns=tx.now_ns,
     )
     tx.tasks.create(with_wire_version(tx, task))
-    return update_volume(tx, operation, index, load=load)
+    for index, target in targets.items():
+        operation = update_volume(tx, operation, index, load=replace(load, target=target))
+    return operation
 
 
 def _explain_failure(task: Task | None) -> str:

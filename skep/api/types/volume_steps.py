@@ -279,11 +279,15 @@ class FetchSnapshot(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class CreateStaging(Struct, frozen=True, kw_only=True, tag=True):
-    """Create the operation's nth staging volume, or empty it. Result: `StepDone`."""
+    """Create the operation's nth staging volume, or empty it. Result: `StepDone`.
+
+    Folders:  the subpaths to create in it. Nodes before 0.5.0 ignore them.
+    """
 
     OperationID: str
     Index: int
     Owner: str
+    Folders: list[str] = field(default_factory=list)
 
 
 class ForgetSnapshots(Struct, frozen=True, kw_only=True, tag=True):

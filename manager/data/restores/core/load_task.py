@@ -1,4 +1,4 @@
-"""The one-off task that loads a dump into a staging volume.
+"""The one-off task that loads a dump into staging volumes.
 
 It has the image, the environment and the secrets of its service, but none of its data and none of
 its networks. A load command can thus neither write to the live volume nor call the live database.
@@ -6,6 +6,7 @@ its networks. A load command can thus neither write to the live volume nor call 
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,28 +16,62 @@ from manager.data.operations.core.staged_tasks import (
     is_harmless_mount,
     redirect_mount,
 )
+from manager.data.restores.core.load_script import build_load_script, is_below
 from manager.runs.core.one_off import build_one_off
 from manager.runs.core.placement import TaskLocation
-from manager.state.objects.restore import DumpLoad
+from manager.services.core.backup_settings import is_data_volume
+from manager.state.objects.restore import DumpLoad, RestoredVolume
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task
+from manager.state.queries.mounts import list_mounts
 from skep.api.errors import Conflict
+from skep.api.labels.backups import get_mount_backup_labels
+from skep.api.labels.table.backups import BACKUP_DUMP
 from skep.api.mount_targets import clean_target
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
-from skep.api.types.containers import Mount
+from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.runs import OneOffRequest
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_steps import DUMP_FILE
 
 _DUMP_FOLDER: Final = "/.skep-restore"
-# The arguments are the command, the dump and the volume's path. Only the shell's own commands are
-# used, since an image may have no others.
-_SCRIPT: Final = """\
-/bin/sh -c "$1" <"$2" || exit
-for file in "$3"/* "$3"/.[!.]*; do [ -e "$file" ] && exit 0; done
-echo "the command has written nothing to $3" >&2
-exit 1
-"""
+_STAGED_FOLDER: Final = "/.skep-staged"
+
+
+def map_loaded_targets(
+    service: Service, volumes: Sequence[RestoredVolume], load: DumpLoad
+) -> dict[int, str]:
+    """Return the path of each volume that a load fills, by the volume's index.
+
+    Volumes with the same commands hold one database, such as its tables and its write-ahead log.
+    """
+    dump = _get_dump_command(service, load.target)
+    return {
+        index: other.target
+        for index, other in enumerate(volume.load for volume in volumes)
+        if other is not None
+        and replace(other, target=load.target) == load
+        and _get_dump_command(service, other.target) == dump
+    }
+
+
+def list_subpaths(service: Service, target: str) -> list[str]:
+    """Return the folders that a service mounts of the volume at `target`."""
+    options = (mount.VolumeOptions for mount in _list_volume_mounts(service, target))
+    return [one.Subpath for one in options if one and one.Subpath]
+
+
+def list_other_paths(service: Service, targets: Sequence[str]) -> list[str]:
+    """Return where a service keeps data, apart from the volumes at `targets` and their parents."""
+    loaded = [clean_target(m.Target) for t in targets for m in _list_volume_mounts(service, t)]
+    paths = []
+    for mount in list_mounts(service.spec.TaskTemplate):
+        path = clean_target(mount.Target)
+        is_folder = mount.Type != "volume" and not is_harmless_mount(mount)
+        has_data = is_data_volume(mount) or (is_folder and any(is_below(path, t) for t in loaded))
+        if has_data and not any(path == target or is_below(target, path) for target in loaded):
+            paths.append(path)
+    return paths
 
 
 def build_load_task(
@@ -45,29 +80,35 @@ def build_load_task(
     *,
     operation_id: str,
     node_id: str,
-    data_volume: str,
+    data_volumes: Mapping[str, str],
     dump_volume: str,
     now_ns: int,
 ) -> Task:
-    """Return the task that loads the dump in `dump_volume` into `data_volume`."""
-    request = OneOffRequest(
-        Entrypoint=["/bin/sh", "-c", _SCRIPT, "load"],
-        Cmd=[load.command, f"{_DUMP_FOLDER}/{DUMP_FILE}", load.target],
+    """Return the task that loads the dump in `dump_volume` into `data_volumes`, given by path."""
+    template = service.spec.TaskTemplate.ContainerSpec
+    assert template is not None
+    staged = {target: f"{_STAGED_FOLDER}/{n}" for n, target in enumerate(data_volumes)}
+    script = build_load_script(
+        load.command, f"{_DUMP_FOLDER}/{DUMP_FILE}", staged, list_other_paths(service, [*staged])
     )
+    request = OneOffRequest(Entrypoint=["/bin/sh", "-c", script, "load"], Cmd=template.Args)
     task = build_one_off(service, request, TaskLocation(load.slot, node_id), load.task_id, now_ns)
     container = task.spec.ContainerSpec
     assert container is not None
     mounts = [
-        *(redirect_mount(mount, data_volume) for mount in container.Mounts if _is_at(mount, load)),
+        *(_mount_read_only(volume, staged[target]) for target, volume in data_volumes.items()),
         *(
-            mount
-            for mount in container.Mounts
-            if is_harmless_mount(mount) and not _is_at(mount, load)
+            redirect_mount(mount, volume)
+            for target, volume in data_volumes.items()
+            for mount in _list_volume_mounts(service, target)
         ),
-        Mount(Type="volume", Source=dump_volume, Target=_DUMP_FOLDER, ReadOnly=True),
+        *(
+            m
+            for m in template.Mounts
+            if is_harmless_mount(m) and clean_target(m.Target) not in staged
+        ),
+        _mount_read_only(dump_volume, _DUMP_FOLDER),
     ]
-    if not any(mount.Source == data_volume for mount in mounts):  # a `VOLUME` of the image
-        mounts.insert(0, Mount(Type="volume", Source=data_volume, Target=load.target))
     spec = replace(
         task.spec,
         ContainerSpec=replace(container, Mounts=mounts),
@@ -92,5 +133,20 @@ def explain_load(task: Task | None) -> str:
     return "" if task.status.State is TaskState.COMPLETE else "loading the dump"
 
 
-def _is_at(mount: Mount, load: DumpLoad) -> bool:
-    return clean_target(mount.Target) == load.target
+def _list_volume_mounts(service: Service, target: str) -> list[Mount]:
+    """Return all mounts of the volume at `target`, which may be a `VOLUME` of the image."""
+    mounts = [mount for mount in list_mounts(service.spec.TaskTemplate) if mount.Type == "volume"]
+    at_target = (mount for mount in mounts if clean_target(mount.Target) == target)
+    first = next(at_target, Mount(Type="volume", Target=target))
+    return [first, *(m for m in mounts if m is not first and m.Source and m.Source == first.Source)]
+
+
+def _get_dump_command(service: Service, target: str) -> str:
+    labels = get_mount_backup_labels(_list_volume_mounts(service, target)[0])
+    # Without the label, nothing shows that two earlier dumps have the same content.
+    return BACKUP_DUMP.read(service.spec.Labels | labels) or target
+
+
+def _mount_read_only(volume: str, target: str) -> Mount:
+    options = VolumeOptions(NoCopy=True)
+    return Mount(Type="volume", Source=volume, Target=target, ReadOnly=True, VolumeOptions=options)

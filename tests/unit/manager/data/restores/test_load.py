@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
-
 import pytest
 
 from manager.data.operations.queries import inspect_operation
+from manager.data.restores.core.load_script import describe_lost_writes
 from manager.state.queries.targets import is_target
 from skep.api.errors import Conflict
-from skep.api.types.containers import Mount
+from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.runs import LEASE_S
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
@@ -50,7 +49,7 @@ def test_task_has_neither_the_data_nor_the_networks_of_its_service(world) -> Non
         f"{prefix}-0": True,
         f"{prefix}-1": False,
     }
-    assert task.spec.ContainerSpec.Mounts[0].Target == "/data"
+    assert [m.Target for m in task.spec.ContainerSpec.Mounts if not m.ReadOnly] == ["/data"]
     assert [network.network_id for network in task.networks] == ["bridge"]
     assert (task.status.State, is_target(task), world.homes) == (TaskState.RUNNING, False, homes)
 
@@ -108,17 +107,14 @@ def test_load_needs_the_entitlements_of_its_service(world) -> None:
         world.start_restore("shop_pg", "alice", Replace=True)
 
 
-@pytest.mark.parametrize(
-    ("command", "exit_code"), [("cat >.rows", 0), ("cat >rows; exit 3", 3), ("cat >../rows", 1)]
-)
-def test_script_fails_if_the_command_fails_or_writes_nothing(
-    world, tmp_path, command, exit_code
-) -> None:
-    run_database(world)
-    _, task = start_load(world, Replace=True)
-    (tmp_path / "dump").write_text("rows")
-    (data := tmp_path / "the data").mkdir()
+def test_restore_warns_of_a_write_to_a_volume_that_the_load_does_not_replace(world) -> None:
+    world.back_up("shop_pg", IsDump=True)
+    options = VolumeOptions(Labels=DUMP_LABELS)
+    rows = Mount(Type="volume", Source="shop_pg", Target="/data", VolumeOptions=options)
+    world.run(app("db", rows, volume("shop_logs", "/logs"), volume("shop_up", "/up")))
+    plan, task = start_load(world, As="shop_copy")
+    world.nodes.log = describe_lost_writes("/logs").encode()
 
-    arguments = [*task.spec.ContainerSpec.Command, command, tmp_path / "dump", data]
+    end(world, task, TaskState.COMPLETE)
 
-    assert subprocess.run(arguments, cwd=data, check=False).returncode == exit_code
+    assert world.finish(plan).notes == [f"warning: {describe_lost_writes('/logs')}"]
