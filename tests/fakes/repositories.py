@@ -21,6 +21,8 @@ from skep.api.types.volume_steps import (
     StepEvent,
 )
 
+HANGING_DUMP = "sleep infinity"
+
 
 @dataclass
 class FakeRepository:
@@ -68,6 +70,8 @@ class FakeRepositories:
         self.most_backups_on_a_node = max([self.most_backups_on_a_node, *backups.values()])
         try:
             await asyncio.sleep(self.step_s)
+            if isinstance(step, BackUpVolume) and step.Dump == HANGING_DUMP:
+                await asyncio.Event().wait()
             event = self._finish(step)
         finally:
             self._running.remove((node_id, step))

@@ -5,6 +5,7 @@
     loop.py           starts a runner for each operation, on the leader
     runner.py         takes an operation through its phases; cleanups.py follows
     driver.py         what a kind of operation implements, and what it may call
+    stalls.py         marks an operation that makes no progress
     steps.py          sends a step to a node
     task_output.py    reads the last lines of a one-off task (core/staged_tasks.py, core/output.py)
     routes.py         lists and cancels operations

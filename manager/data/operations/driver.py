@@ -36,15 +36,22 @@ class OperationRun:
     """An operation in one term of the leader.
 
     progress:  the last report of the step that runs; it is not stored.
+    turns:     the ids of the operations that may use their repositories; all runs share this set.
     """
 
     def __init__(
-        self, operation_id: str, store: ReplicatedStore, clock: Clock, open_stream: OpenStream
+        self,
+        operation_id: str,
+        store: ReplicatedStore,
+        clock: Clock,
+        open_stream: OpenStream,
+        turns: set[str],
     ) -> None:
         self.id = operation_id
         self.store = store
         self.clock = clock
         self.open_stream = open_stream
+        self.turns = turns
         self.progress = StepEvent()
 
     @property

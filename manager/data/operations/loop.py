@@ -44,11 +44,12 @@ class OperationLoop:
         self._drivers = drivers
         self._group = asyncio.TaskGroup()
         self._runs: dict[str, OperationRun] = {}
+        self._turns: set[str] = set()
 
     async def run(self) -> None:
         """Run operations until cancelled."""
         await wait_for_object(self._store, VOLUME_OPERATIONS, _has_work)
-        self._group, self._runs = asyncio.TaskGroup(), {}
+        self._group, self._runs, self._turns = asyncio.TaskGroup(), {}, set()
         async with self._group:
             await run_controller(self, self._store, self._clock, WatchFilter(VOLUME_OPERATIONS))
 
@@ -72,7 +73,9 @@ class OperationLoop:
 
     def _start(self, operation_id: str) -> None:
         if operation_id not in self._runs and self._find_work(operation_id):
-            run = OperationRun(operation_id, self._store, self._clock, self._open_stream)
+            run = OperationRun(
+                operation_id, self._store, self._clock, self._open_stream, self._turns
+            )
             self._runs[operation_id] = run
             self._group.create_task(self._run_to_end(run), name="volume.operation")
 
@@ -90,6 +93,7 @@ class OperationLoop:
                 log.exception("loop.object_failed", kind="volume operation", object_id=run.id)
                 await self._clock.sleep(_RETRY_S)
         del self._runs[run.id]
+        self._turns.discard(run.id)
 
 
 def _has_work(operation: VolumeOperation) -> bool:

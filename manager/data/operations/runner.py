@@ -18,6 +18,7 @@ from manager.data.operations.core.tasks import (
     list_running_tasks,
 )
 from manager.data.operations.driver import Cancelled, Driver, OperationRun
+from manager.data.operations.stalls import watch_progress
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
@@ -60,7 +61,9 @@ class Runner:
     async def _run_phases(self) -> str:
         """Return the error that has ended the operation; "" if there is none."""
         try:
-            await wait_first(self._wait_for_cancellation(), self._advance())
+            await wait_first(
+                self._wait_for_cancellation(), watch_progress(self._run), self._advance()
+            )
         except SkepError as error:
             return error.message
         except Exception:

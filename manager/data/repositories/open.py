@@ -22,15 +22,17 @@ _QUEUE_POLL_S: Final = 0.25
 
 
 async def wait_for_turn(run: OperationRun, name: str) -> Repository:
-    """Return the repository in a secret, once no earlier operation keeps it from this one.
+    """Return the repository in a secret, once no other operation keeps it from this one.
 
     The scope was checked when the operation started.
     Errors:  NotFound, InvalidArgument; Conflict after a day.
     """
     deadline_s = run.clock.now_s() + _QUEUE_TIMEOUT_S
+    run.turns.discard(run.id)
     while True:
         repository = load_repository(run.view(), name)
-        if not (reason := explain_wait(run.view(), run.operation, repository)):
+        if not (reason := explain_wait(run.view(), run.operation, repository, run.turns)):
+            run.turns.add(run.id)
             return repository
         if run.clock.now_s() >= deadline_s:
             raise Conflict(f"gave up after a day: it still {reason}")

@@ -93,7 +93,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
-    VolumeOperation: {"drains": 5},
+    VolumeOperation: {"drains": 5, "is_stalled": 5},
     Claim: {"source": 4, "reserved": 4},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec import Struct, field
 
 from manager.state.objects.backup import GoodBackup
@@ -10,6 +12,8 @@ from manager.state.objects.restore import Restore
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import VolumeDefinition
+
+STALL_MINUTES: Final = 10
 
 
 class Cleanup(Struct, frozen=True, kw_only=True):
@@ -49,6 +53,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     sequence:        orders the operations, so that a node can recognize an outdated step.
     is_irreversible: a node may have replaced the data, so the operation can only go forward.
     is_for_deploy:   a deploy waits for it, and will replace any rollout that is in progress.
+    is_stalled:      neither its phase nor its count of bytes has changed for `STALL_MINUTES`.
     message:         what it does or waits for; once it has ended, its result or its error.
     output:          the last lines of a label's command that has failed.
     copied:          the volumes of a move, once its final pass is done.
@@ -69,6 +74,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     is_irreversible: bool = False
     is_for_deploy: bool = False
     is_cancelled: bool = False
+    is_stalled: bool = False
     message: str = ""
     notes: list[str] = field(default_factory=list)
     output: list[str] = field(default_factory=list)

@@ -29,7 +29,7 @@ from skep.api.types.volume_operations import VolumeOperationKind as Kind
 from skep.process.times import HOUR_NS
 
 _MAX_UPKEEP_DELAY_NS: Final = 6 * HOUR_NS
-"""How long a prune or a check waits for an idle repository. Once started, it delays backups."""
+"""How long a prune or a check waits for an idle repository. Once started, it can delay backups."""
 
 
 def start_due_backups(
@@ -46,7 +46,7 @@ def start_due_backups(
             continue
         try:
             location = locate_data(tx, settings.volume, owner=settings.owner)
-            if is_node_busy(working, location.node_id):
+            if is_node_busy(tx, working, location.node_id, settings.owner):
                 continue
             backup = build_backup(tx, settings, location, new_id())
         except SkepError as error:

@@ -17,7 +17,7 @@ from manager.state.objects.backup import (
     BackupRepository,
     VolumeBackup,
 )
-from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.objects.volume_operation import STALL_MINUTES, VolumeOperation
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.redaction import hide_in_text
 from skep.api.labels.table.backups import BACKUP_CHECK
@@ -41,6 +41,7 @@ def list_problems(view: View, now_ns: int) -> list[Finding]:
         f for record in view.backup_repositories for f in _check_repository(view, record, now_ns)
     ]
     operations = [_report_stuck(o) for o in view.volume_operations if is_stuck(o, now_ns)]
+    operations += [_report_stalled(o) for o in view.volume_operations if _is_stalled_backup(o)]
     return [*_check_pause(view), *filter(None, backups), *repositories, *operations]
 
 
@@ -144,6 +145,18 @@ def _report_stuck(operation: VolumeOperation) -> Finding:
     command = "skep volume " + ("operations" if is_installing else f"cancel {operation.id[:12]}")
     subject = get_subject(next(iter(operation.volumes), CLUSTER_STATE))
     return subject.report(Level.ERROR, "operation-stuck", message, command)
+
+
+def _is_stalled_backup(operation: VolumeOperation) -> bool:
+    is_preparing = operation.phase is VolumeOperationPhase.PREPARING
+    return operation.is_stalled and is_preparing and operation.kind is VolumeOperationKind.BACKUP
+
+
+def _report_stalled(operation: VolumeOperation) -> Finding:
+    message = f"its backup has made no progress for over {STALL_MINUTES} minutes: "
+    message += hide_in_text(operation.message)
+    subject = get_subject(operation.volumes[0])
+    return subject.report(Level.WARNING, "backup-stalled", message, "skep volume operations")
 
 
 def _format_time(time_ns: int) -> str:
