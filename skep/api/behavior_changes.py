@@ -330,6 +330,12 @@ EXPOSED_PORTS_OF_JOINED_NETWORK: Final = BehaviorChange(
     needs_swarm=False,
     level=CompatibilityLevel.V0_5,
 )
+VOLUME_SETS: Final = BehaviorChange(
+    "a backup or a restore of one of a service's volumes",
+    "takes that volume alone",
+    "takes the service's set of volumes",
+    level=CompatibilityLevel.V0_5,
+)
 GROUPED_FINDINGS: Final = BehaviorChange(
     "the text of `skep status`",
     "has an entry for each finding",
@@ -796,6 +802,11 @@ ERRORS_OF_PLANNED_STOPS: Final = _corrected_in_0_5(
     "a stop for a move, a backup or a restore",
     "can cause the error `error-rate` at once",
     "causes it only if requests fail for 30 seconds",
+)
+STOPPED_VOLUME_SETS: Final = _corrected_in_0_5(
+    "a service with several volumes and `skep.backup.stop`",
+    "stops for each volume's backup, and for each volume's restore",
+    "stops once for the backup of all, and `skep volume restore --replace` takes all",
 )
 WRONG_LEADER_CLOCKS: Final = _corrected_in_0_5(
     "a leader whose clock has jumped by over five minutes, or is that far from most nodes'",

@@ -107,6 +107,7 @@ class FakeRepositories:
                     ID=self._new_id(), Time=step.Time, Volume=step.Volume, Owner=step.Owner,
                     ClusterID=step.ClusterID, WriterID=step.WriterID, IsDump=bool(step.Dump),
                     SizeBytes=self.size_bytes, FileCount=min(self.size_bytes, 1),
+                    SetID=step.SetID, SetVolumes=step.SetVolumes,
                 )  # fmt: skip
                 repository.snapshots += [] if step.IsWarmUp else [snapshot]
                 return snapshot

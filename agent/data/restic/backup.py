@@ -47,6 +47,8 @@ async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgres
         ClusterID=step.ClusterID,
         WriterID=step.WriterID,
         IsDump=bool(step.Dump),
+        SetID=step.SetID,
+        SetVolumes=step.SetVolumes,
     )
     await restic.open()
     if step.IsWarmUp:

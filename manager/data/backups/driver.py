@@ -1,7 +1,8 @@
-"""The steps of a volume's backup: a copy of its files, a dump, or a copy during a short stop."""
+"""The steps of a backup: copies of its volumes' files, dumps, or copies during a short stop."""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,7 +16,7 @@ from manager.data.repositories.open import open_repository, wait_for_turn
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import GoodBackup, backup_record_id
-from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
+from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.refs import get_cluster
 from skep.api.types.volume_steps import BackUpVolume, ListSnapshots, Snapshot
 from skep.process.printable import sanitize_line
@@ -25,79 +26,102 @@ _MAX_WARNINGS: Final = 10
 
 
 class BackupDriver(Driver):
-    """Writes one snapshot of an operation's volume."""
+    """Writes a snapshot of each volume of a set. They count only once all are written."""
 
     async def prepare(self, run: OperationRun) -> None:
-        """Write the snapshot; if the tasks are to stop for it, only upload the data."""
+        """Write the snapshots; if the tasks are to stop for them, only upload the data."""
         operation = run.operation
         repository = await wait_for_turn(run, operation.repository)
         node_id = operation.source_node_id
         repository = await open_repository(run, repository, node_id, may_create=True)
-        if not operation.claim_ids:
-            await _write_snapshot(run, repository)
-            return
-        await run.report("uploading the data, while the tasks still run")
-        step = _build_step(run, repository, run.store.now_ns())
-        await run.step(node_id, replace(step, IsWarmUp=True), Snapshot)
+        stopped = _list_read_in_stop(operation)
+        for volume in stopped:
+            await run.report("uploading the data, while the tasks still run")
+            step = _build_step(run, repository, volume, run.store.now_ns())
+            await run.step(node_id, replace(step, IsWarmUp=True), Snapshot)
+        await _write_snapshots(run, repository, [v for v in operation.volumes if v not in stopped])
 
     async def finish(self, run: OperationRun) -> None:
-        """Write the snapshot of a volume whose tasks have stopped."""
-        if run.operation.claim_ids:
-            await _write_snapshot(run, load_repository(run.view(), run.operation.repository))
+        """Write the snapshots for which the tasks have stopped."""
+        if stopped := _list_read_in_stop(run.operation):
+            repository = load_repository(run.view(), run.operation.repository)
+            await _write_snapshots(run, repository, stopped)
 
     def describe_result(self, view: View, operation: VolumeOperation) -> str:
-        """Name the snapshot."""
-        result = _get_parameters(operation).result
-        assert result is not None
-        subject = f"a dump of {operation.volumes[0]}" if result.is_dump else operation.volumes[0]
-        return f"{subject} is in snapshot {result.snapshot_id[:8]} of {operation.repository}"
+        """Name the snapshots."""
+        return "; ".join(
+            f"{'a dump of ' if result.is_dump else ''}{volume} is in snapshot "
+            f"{result.snapshot_id[:8]} of {operation.repository}"
+            for volume, parameters in operation.backups.items()
+            if (result := parameters.result)
+        )
 
     def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
-        """Record a failure. A snapshot counts even if the tasks fail to start again."""
-        if _get_parameters(operation).result is None:
+        """Record a failure. A whole set counts even if the tasks fail to start again."""
+        for volume in () if operation.is_backed_up else operation.volumes:
             record_failure(
-                tx,
-                operation.volumes[0],
-                operation.owner,
-                operation.message,
-                is_cancelled=operation.is_cancelled,
+                tx, volume, operation.owner, operation.message, is_cancelled=operation.is_cancelled
             )
 
 
-async def _write_snapshot(run: OperationRun, repository: Repository) -> None:
-    if _get_parameters(run.operation).result is not None:
-        return
-    snapshot = await _find_earlier_snapshot(run, repository) or await _back_up(run, repository)
-    parameters = _get_parameters(run.operation)
-    result = GoodBackup(
-        time_ns=parameters.time_ns,
-        snapshot_id=snapshot.ID,
-        repository=repository.secret,
-        repository_id=repository.access.ID,
-        size_bytes=snapshot.SizeBytes,
-        file_count=snapshot.FileCount,
-        entry_count=snapshot.EntryCount,
-        is_dump=snapshot.IsDump,
-    )
-
-    def change(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
-        record_success(tx, operation.volumes[0], operation.owner, result)
-        notes = [*operation.notes, *map(sanitize_line, snapshot.Warnings[:_MAX_WARNINGS])]
-        notes += [f"the backup of {operation.volumes[0]} is empty"] if result.is_empty else []
-        return replace(operation, backup=replace(parameters, result=result), notes=notes)
-
-    await run.update(change)
+def _list_read_in_stop(operation: VolumeOperation) -> list[str]:
+    """Return the volumes that are read while the tasks are stopped. Commands need a task."""
+    backups = operation.backups if operation.claim_ids else {}
+    return [name for name, part in backups.items() if not (part.is_live and part.has_commands)]
 
 
-async def _find_earlier_snapshot(run: OperationRun, repository: Repository) -> Snapshot | None:
+async def _write_snapshots(run: OperationRun, repository: Repository, volumes: list[str]) -> None:
+    time_ns = run.store.now_ns()
+    for volume in volumes:
+        if run.operation.backups[volume].result is None:
+            snapshot = await _find_earlier_snapshot(run, repository, volume)
+            if snapshot is None:
+                step = await _begin_snapshot(run, repository, volume, time_ns)
+                snapshot = await run.step(run.operation.source_node_id, step, Snapshot)
+            await run.update(partial(_record_snapshots, repository, {volume: snapshot}))
+
+
+def _record_snapshots(
+    repository: Repository,
+    snapshots: dict[str, Snapshot],
+    tx: Transaction,
+    operation: VolumeOperation,
+) -> VolumeOperation:
+    """Store the results of volumes. The last one makes the set their last good backup."""
+    notes = [*operation.notes]
+    for volume, snapshot in snapshots.items():
+        result = GoodBackup(
+            time_ns=operation.backups[volume].time_ns,
+            snapshot_id=snapshot.ID,
+            repository=repository.secret,
+            repository_id=repository.access.ID,
+            size_bytes=snapshot.SizeBytes,
+            file_count=snapshot.FileCount,
+            entry_count=snapshot.EntryCount,
+            is_dump=snapshot.IsDump,
+            set_id=operation.id if operation.other_backups else "",
+            set_volumes=tuple(operation.volumes if operation.other_backups else ()),
+        )
+        operation = _with_parameters(operation, volume, result=result)
+        notes += map(sanitize_line, snapshot.Warnings[:_MAX_WARNINGS])
+        notes += [f"the backup of {volume} is empty"] if result.is_empty else []
+    for volume, parameters in operation.backups.items() if operation.is_backed_up else ():
+        assert parameters.result is not None
+        record_success(tx, volume, operation.owner, parameters.result)
+    return replace(operation, notes=notes)
+
+
+async def _find_earlier_snapshot(
+    run: OperationRun, repository: Repository, volume: str
+) -> Snapshot | None:
     """Return the snapshot of an attempt whose result was lost, as with a change of the leader."""
     operation = run.operation
-    if not (time_ns := _get_parameters(operation).time_ns):
+    if not (time_ns := operation.backups[volume].time_ns):
         return None
-    step = ListSnapshots(Repository=repository.access, Volume=operation.volumes[0])
+    step = ListSnapshots(Repository=repository.access, Volume=volume)
     own = (get_writer_id(run.view()), operation.owner, time_ns // SECOND_NS)
     # An earlier operation may have written a snapshot in the same second.
-    record = run.view().volume_backups.get(backup_record_id(operation.volumes[0]))
+    record = run.view().volume_backups.get(backup_record_id(volume))
     known_id = record.last_good.snapshot_id if record and record.last_good else ""
     for snapshot in reversed(await run.step(operation.source_node_id, step, list[Snapshot])):
         if (snapshot.WriterID, snapshot.Owner, from_api_time(snapshot.Time) // SECOND_NS) == own:
@@ -105,12 +129,15 @@ async def _find_earlier_snapshot(run: OperationRun, repository: Repository) -> S
     return None
 
 
-async def _back_up(run: OperationRun, repository: Repository) -> Snapshot:
-    operation, time_ns = run.operation, run.store.now_ns()
-    parameters = replace(_get_parameters(operation), time_ns=time_ns)
-    step = replace(_build_step(run, repository, time_ns), IsStopped=bool(operation.claim_ids))
-    if not step.IsStopped and (parameters.dump or parameters.before or parameters.after):
-        if container_id := find_command_container(run.view(), operation):
+async def _begin_snapshot(
+    run: OperationRun, repository: Repository, volume: str, time_ns: int
+) -> BackUpVolume:
+    """Store the time of a volume's snapshot, and return the step that writes it."""
+    operation, parameters = run.operation, run.operation.backups[volume]
+    is_stopped = bool(operation.claim_ids) and not parameters.is_live
+    step = replace(_build_step(run, repository, volume, time_ns), IsStopped=is_stopped)
+    if not is_stopped and parameters.has_commands:
+        if container_id := find_command_container(run.view(), operation, volume):
             step = replace(
                 step,
                 ContainerID=container_id,
@@ -125,22 +152,30 @@ async def _back_up(run: OperationRun, repository: Repository) -> Snapshot:
                 "commands"
             )
     message = "backing up a dump" if step.Dump else "backing up the files"
-    await run.update(lambda _, stored: replace(stored, backup=parameters, message=message))
-    return await run.step(operation.source_node_id, step, Snapshot)
+    await run.update(
+        lambda _, o: replace(_with_parameters(o, volume, time_ns=time_ns), message=message)
+    )
+    return step
 
 
-def _build_step(run: OperationRun, repository: Repository, time_ns: int) -> BackUpVolume:
+def _build_step(
+    run: OperationRun, repository: Repository, volume: str, time_ns: int
+) -> BackUpVolume:
+    is_set = bool(run.operation.other_backups)
     return BackUpVolume(
         OperationID=run.id,
         Repository=repository.access,
-        Volume=run.operation.volumes[0],
+        Volume=volume,
         Owner=run.operation.owner,
         ClusterID=get_cluster(run.view().clusters).id,
         WriterID=get_writer_id(run.view()),
         Time=to_api_time(time_ns),
+        SetID=run.id if is_set else "",
+        SetVolumes=run.operation.volumes if is_set else [],
     )
 
 
-def _get_parameters(operation: VolumeOperation) -> BackupParameters:
-    assert operation.backup is not None
-    return operation.backup
+def _with_parameters(operation: VolumeOperation, volume: str, **changes: object) -> VolumeOperation:
+    backups = operation.backups
+    first, *others = (backups | {volume: replace(backups[volume], **changes)}).values()
+    return replace(operation, backup=first, other_backups=others)

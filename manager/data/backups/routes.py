@@ -22,7 +22,7 @@ router = APIRouter()
 async def post_backups(
     request: Request, env: Cluster, backup: Annotated[BackupRequest, body(BackupRequest)]
 ) -> JsonResponse:
-    """Start backing up volumes, as their labels say. Returns one operation per volume."""
+    """Start backing up volumes, as their labels say. Returns one operation per set."""
     annotate_request(request.scope, env, backup.Volumes)
     operations = await back_up_volumes(env, backup)
     annotate_operations(request.scope, env, operations)

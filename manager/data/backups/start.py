@@ -7,6 +7,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.data.backups.core.plan import build_backup, list_live_copy_warnings
+from manager.data.backups.core.sets import SetMember, find_backup_set
+from manager.data.core.groups import index_slots
 from manager.data.core.locations import locate_data
 from manager.data.operations.core.machine import start_operation
 from manager.data.operations.queries import render_operation
@@ -18,7 +20,7 @@ from manager.data.repositories.core.access import (
 from manager.data.repositories.core.queue import list_working, select_users
 from manager.data.repositories.core.records import forget_repository
 from manager.routing.env import ClusterEnv
-from manager.services.core.backup_settings import find_backup_settings
+from manager.services.core.backup_settings import find_backup_settings, list_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -32,7 +34,7 @@ _MAX_VOLUMES: Final = 100
 
 
 async def back_up_volumes(env: ClusterEnv, request: BackupRequest) -> list[VolumeOperationStatus]:
-    """Start all of the backups, or none.
+    """Start the backups of all of the volumes' sets, or none.
 
     Errors:  InvalidArgument, NotFound, Conflict, PermissionDenied.
     """
@@ -40,14 +42,22 @@ async def back_up_volumes(env: ClusterEnv, request: BackupRequest) -> list[Volum
         raise InvalidArgument(f"name from 1 to {_MAX_VOLUMES} volumes")
 
     def change(tx: Transaction) -> list[VolumeOperationStatus]:
-        statuses = []
-        for name in dict.fromkeys(request.Volumes):
+        statuses: list[VolumeOperationStatus] = []
+        labelled, index = list_backup_settings(tx), index_slots(tx)
+        for name in request.Volumes:
+            if any(name in status.Volumes for status in statuses):
+                continue
             location = locate_data(tx, name, env.rights)
             if env.rights is not UNRESTRICTED:  # before an error can name another scope's secret
                 env.rights.require("update", "claim", location.owner, name)
-            settings = find_backup_settings(tx, name)
-            backup = build_backup(tx, settings, location, new_object_id())
-            backup = replace(backup, notes=list_live_copy_warnings(tx, settings, location))
+            first = SetMember(find_backup_settings(tx, name), location)
+            members = find_backup_set(tx, first, labelled, index)
+            notes = [
+                warning
+                for member in members
+                for warning in list_live_copy_warnings(tx, member.settings, member.location)
+            ]
+            backup = replace(build_backup(tx, members, new_object_id()), notes=notes)
             statuses.append(render_operation(tx, start_operation(tx, backup)))
         return statuses
 

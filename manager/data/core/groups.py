@@ -25,6 +25,7 @@ from manager.orchestrator.claims.core.mounts import DataKind
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.queries.scopes import may_use_volume
+from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.types.services import ServiceSpec
 
 
@@ -81,6 +82,18 @@ def find_group(state: State, location: DataLocation, index: SlotIndex | None = N
     )
 
 
+def list_written_together(state: State, group: DataGroup, volume: str) -> list[str]:
+    """Return a volume and the group's volumes that share a writer with it, also through others.
+
+    Their data may depend on each other. A service that only reads two volumes does not tie them.
+    """
+    written = [_list_written_volumes(state.unfiltered, slot) for slot in group.slots]
+    names = [volume]
+    for name in names:
+        names += sorted({n for volumes in written if name in volumes for n in volumes} - {*names})
+    return [name for name in names if name in group.sources]
+
+
 def claim_group(tx: Transaction, group: DataGroup) -> list[str]:
     """Give the group's unclaimed volumes a home on its node; return the ids of all its claims."""
     new = [
@@ -96,6 +109,15 @@ def is_slot_mounting(state: State, claim: Claim) -> bool:
     service = state.services.find(name=claim.service_name) if claim.slot else None
     consumer = service and not service.is_removed and get_service_consumer(state, service)
     return bool(consumer and claim in list_consumer_claims(state, consumer.in_slot(claim.slot)))
+
+
+def _list_written_volumes(state: State, slot: VolumeConsumer) -> list[str]:
+    """Return the volumes that a slot writes to, with those that its image declares."""
+    claimed = (name for claim in list_consumer_claims(state, slot) for name in claim.volumes)
+    return [
+        *(m.source for m in slot.mounts if m.is_written and m.kind is not DataKind.BIND),
+        *(name for name in claimed if is_anonymous_volume_name(slot.name, slot.slot, name)),
+    ]
 
 
 def _iter_slots(state: State) -> Iterator[tuple[VolumeConsumer, list[str]]]:

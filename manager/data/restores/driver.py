@@ -2,30 +2,23 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from msgspec.structs import replace
 
 from manager.data.operations.cleanups import describe_kept_copy
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import Driver, OperationRun
-from manager.data.repositories.open import wait_for_turn
 from manager.data.restores.core.progress import (
     check_source_lost,
     get_restore,
     settle_claims,
-    update_volume,
 )
-from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
-from manager.data.restores.load import load_dump
+from manager.data.restores.stage import stage_volumes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.owners import get_owner
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from skep.api.types.volume_steps import (
     CheckInstall,
-    FetchSnapshot,
     InstallVolume,
     KeptCopy,
     StepDone,
@@ -35,18 +28,11 @@ from skep.api.types.volume_steps import (
 
 
 class RestoreDriver(Driver):
-    """Replaces or creates the volumes of an operation on its target node.
-
-    The nth volume is prepared in the nth staging volume. Those of the dumps follow.
-    """
+    """Replaces or creates the volumes of an operation on its target node."""
 
     async def prepare(self, run: OperationRun) -> None:
-        """Fill the staging volumes that an earlier leader has not filled."""
-        for index, volume in enumerate(get_restore(run.operation).volumes):
-            check_source_lost(run.view(), run.operation)
-            if volume.snapshot is not None and not volume.is_staged:
-                await _stage(run, index)
-                await run.update(partial(update_volume, index=index, is_staged=True))
+        """Fill the staging volumes, and check that the node can install them."""
+        await stage_volumes(run)
         await _check_installs(run, is_final=False)
         check_source_lost(run.view(), run.operation)
 
@@ -86,35 +72,6 @@ class RestoreDriver(Driver):
         for claim_id in () if operation.is_irreversible else get_restore(operation).new_claim_ids:
             if claim_id in tx.claims:
                 tx.claims.remove(claim_id)
-
-
-async def _stage(run: OperationRun, index: int) -> None:
-    volumes = get_restore(run.operation).volumes
-    volume, dump_index = volumes[index], len(volumes) + index
-    if volume.load is None:
-        await _fetch(run, index, index, volume.owner)
-        return
-    # The task may mount only the volumes of its own scope.
-    owner = get_owner(run.view().services.get(volume.load.service_id))
-    if not volume.load.task_id:
-        await _fetch(run, index, dump_index, owner)
-    await load_dump(run, index, dump_index, owner)
-
-
-async def _fetch(run: OperationRun, index: int, staging_index: int, owner: str) -> None:
-    volume = get_restore(run.operation).volumes[index]
-    assert volume.snapshot is not None
-    repository = await wait_for_turn(run, volume.repository)
-    await run.report(f"fetching the snapshot {volume.snapshot.ID[:SHORT_ID_LENGTH]}")
-    step = FetchSnapshot(
-        OperationID=run.id,
-        Index=staging_index,
-        Owner=owner,
-        Repository=repository.access,
-        Snapshot=volume.snapshot,
-    )
-    for warning in (await run.step(run.operation.target_node_id, step, StepDone)).Warnings:
-        await run.add_note(f"{volume.name}: {warning}")
 
 
 async def _check_installs(run: OperationRun, *, is_final: bool) -> None:

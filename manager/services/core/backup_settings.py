@@ -117,6 +117,15 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
         """Whether a backup copies the files while their services write to them."""
         return not self.stops and not self.has_commands
 
+    def is_backed_up_with(self, other: BackupSettings) -> bool:
+        """Return whether the labels let two volumes of a service be in one set."""
+        return (
+            self.owner == other.owner
+            and self.repository == other.repository
+            and self.schedule == other.schedule
+            and bool(self.service_name) == bool(other.service_name)
+        )
+
 
 def find_backup_settings(state: State, volume: str) -> BackupSettings:
     """Return a volume's settings, which are the swarm's defaults if it has no labels."""

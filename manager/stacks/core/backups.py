@@ -8,6 +8,7 @@ from hashlib import sha256
 from msgspec.structs import replace
 
 from manager.data.backups.core.plan import build_backup
+from manager.data.backups.core.sets import SetMember, find_backup_set
 from manager.data.core.locations import UnknownVolume, locate_data
 from manager.data.operations.core.machine import find_conflict, start_operation
 from manager.inventory.core.locations import has_volume
@@ -45,32 +46,36 @@ def plan_backups(tx: Transaction, stack: str, removed_names: list[str]) -> list[
 
 
 def has_unstarted_backups(state: State, revision: StackRevision) -> bool:
-    """Return whether a backup of the current step has yet to start, and its volume is free."""
-    return any(
-        _get_operation_id(revision, backup) not in state.volume_operations
-        and not any(other.is_active for other in state.volume_operations.by(volume=backup.volume))
-        for backup in revision.backups
-    )
+    """Return whether a backup of the current step has yet to start, and its volumes are free."""
+    return any(_iter_startable(state, revision))
 
 
 def start_backups(tx: Transaction, stack: str) -> None:
     """Start the backups of a deploy's current step, by the labels that the deploy will store."""
     revision = find_latest(tx, stack)
-    if revision is None or not revision.backups:
+    for operation in _iter_startable(tx, revision) if revision else ():
+        start_operation(tx, replace(operation, is_for_deploy=True))
+
+
+def _iter_startable(state: State, revision: StackRevision) -> Iterator[VolumeOperation]:
+    """Yield the backups that can start. One that the caller stores covers the rest of its set."""
+    if all(_find_operation(state, revision, backup) for backup in revision.backups):
         return
-    pruned = filter(None, map(tx.services.get, revision.pruned_ids))
+    pruned = filter(None, map(state.services.get, revision.pruned_ids))
     planned = {name: saved.spec for name, saved in revision.snapshot.services.items()}
-    all_settings = list_backup_settings(tx, {**{s.spec.Name: None for s in pruned}, **planned})
+    labelled = list_backup_settings(state, {**{s.spec.Name: None for s in pruned}, **planned})
+    for volume, settings in labelled.items():
+        if state.services.find(name=settings.service_name) is None:  # the deploy renames it
+            former_name = find_backup_settings(state, volume).service_name
+            labelled[volume] = replace(settings, service_name=former_name)
     for backup in revision.backups:
-        operation_id, volume = _get_operation_id(revision, backup), backup.volume
-        if operation_id in tx.volume_operations:
+        if _find_operation(state, revision, backup):
             continue
-        settings = all_settings.get(volume) or find_backup_settings(tx, volume)
-        if tx.services.find(name=settings.service_name) is None:  # the deploy renames the service
-            settings = replace(settings, service_name=find_backup_settings(tx, volume).service_name)
+        operation_id, volume = _get_operation_id(revision, backup), backup.volume
+        settings = labelled.get(volume) or find_backup_settings(state, volume)
         try:
-            location = locate_data(tx, volume, owner=settings.owner)
-            operation = build_backup(tx, settings, location, operation_id)
+            first = SetMember(settings, locate_data(state, volume, owner=settings.owner))
+            operation = build_backup(state, find_backup_set(state, first, labelled), operation_id)
         except SkepError as error:
             operation = VolumeOperation(
                 id=operation_id,
@@ -80,8 +85,8 @@ def start_backups(tx: Transaction, stack: str) -> None:
                 volumes=[volume],
                 message=error.message,
             )
-        if find_conflict(tx, operation) is None:
-            start_operation(tx, replace(operation, is_for_deploy=True))
+        if find_conflict(state, operation) is None:
+            yield operation
 
 
 def iter_backup_progress(
@@ -89,14 +94,14 @@ def iter_backup_progress(
 ) -> Iterator[tuple[str, ServiceState, str]]:
     """Yield (service, state, message) for each backup of the current step that is not done."""
     for backup in revision.backups:
-        operation = state.unfiltered.volume_operations.get(_get_operation_id(revision, backup))
+        operation = _find_operation(state, revision, backup)
         subject = f"the backup of {backup.volume}"
         if operation is None:
             yield backup.service, ServiceState.BACKING_UP, f"{subject} waits for its turn"
         elif operation.is_active:
             detail = f": {operation.message}" if operation.message else " starts"
             yield backup.service, ServiceState.BACKING_UP, subject + detail
-        elif operation.backup is None or operation.backup.result is None:
+        elif not operation.is_backed_up:
             remedy = f"to deploy without it, set the label {BACKUP_ON_DEPLOY}=false"
             message = f"{subject} has failed: {operation.message}; {remedy}"
             yield backup.service, ServiceState.FAILED, message
@@ -126,6 +131,15 @@ def _may_exist(state: State, settings: BackupSettings) -> bool:
         return True
     is_mounted = any(location.name in claim.volumes for claim in location.claims)
     return is_mounted or has_volume(state, location.node_id, location.name) is not False
+
+
+def _find_operation(
+    state: State, revision: StackRevision, backup: DeployBackup
+) -> VolumeOperation | None:
+    """Return the deploy's operation for a volume, which may have the id of another in its set."""
+    ids = {_get_operation_id(revision, other) for other in revision.backups}
+    operations = state.unfiltered.volume_operations.by(volume=backup.volume)
+    return next((operation for operation in operations if operation.id in ids), None)
 
 
 def _get_operation_id(revision: StackRevision, backup: DeployBackup) -> str:

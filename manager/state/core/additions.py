@@ -12,6 +12,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from manager.state.core.tables import Table
+from manager.state.objects.backup import GoodBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
@@ -23,8 +24,9 @@ from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
-from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from skep.api.types.tasks import TaskStatus
+from skep.api.types.volume_steps import Snapshot
 from skep.api.wire_version import Additions, compute_min_version
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
@@ -93,7 +95,10 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
-    VolumeOperation: {"drains": 5, "is_stalled": 5},
+    VolumeOperation: {"drains": 5, "other_backups": 5, "is_stalled": 5},
+    BackupParameters: {"is_live": 5},
+    GoodBackup: {"set_id": 5, "set_volumes": 5},
+    Snapshot: {"SetID": 5, "SetVolumes": 5},
     Claim: {"source": 4, "reserved": 4},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }

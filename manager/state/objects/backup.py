@@ -22,6 +22,8 @@ class GoodBackup(Struct, frozen=True, kw_only=True):
     """A complete snapshot. `time_ns` is when it began to read; `repository` names a secret.
 
     state_digest:  for the cluster's own backup, shows whether users have changed anything since.
+    set_id:        shared by the volumes `set_volumes`, which were backed up together. Both are
+                   empty for a volume that was backed up alone.
     """
 
     time_ns: int
@@ -33,6 +35,8 @@ class GoodBackup(Struct, frozen=True, kw_only=True):
     entry_count: int = 0
     is_dump: bool = False
     state_digest: str = ""
+    set_id: str = ""
+    set_volumes: tuple[str, ...] = ()
 
     @property
     def is_empty(self) -> bool:

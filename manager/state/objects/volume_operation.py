@@ -27,10 +27,11 @@ class Cleanup(Struct, frozen=True, kw_only=True):
 
 
 class BackupParameters(Struct, frozen=True, kw_only=True):
-    """How a backup reads its volume, and its result.
+    """How a backup reads one of its volumes, and the result.
 
     service_name, slot:  the task that runs the commands; slot 0 stands for any.
     time_ns:             the time of the snapshot that a node may have written already.
+    is_live:             the backup stops tasks only for other volumes, so this one may be in use.
     """
 
     service_name: str = ""
@@ -40,6 +41,12 @@ class BackupParameters(Struct, frozen=True, kw_only=True):
     after: str = ""
     time_ns: int = 0
     result: GoodBackup | None = None
+    is_live: bool = False
+
+    @property
+    def has_commands(self) -> bool:
+        """Whether the volume's backup runs commands in a task."""
+        return bool(self.dump or self.before or self.after)
 
 
 class VolumeOperation(StoredObject, frozen=True, kw_only=True):
@@ -59,6 +66,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     copied:          the volumes of a move, once its final pass is done.
     stopped_ns:      when it began to stop the tasks.
     repository:      the name of the secret of the repository that it uses, if any.
+    backup:          the parameters of a backup's first volume; `other_backups` has the rest.
     reads_all_data:  a check reads all of the repository's data, not only the next part.
     drains:          by node id, the drains that wait for this move.
     """
@@ -83,6 +91,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     cleanups: list[Cleanup] = field(default_factory=list)
     repository: str = ""
     backup: BackupParameters | None = None
+    other_backups: list[BackupParameters] = field(default_factory=list)
     reads_all_data: bool = False
     restore: Restore | None = None
     drains: dict[str, DrainRequest] = field(default_factory=dict)
@@ -97,6 +106,18 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         """Whether the tasks of its claims may not run now."""
         holding = VolumeOperationPhase.STOPPING, VolumeOperationPhase.FINISHING
         return bool(self.claim_ids) and self.phase in holding
+
+    @property
+    def backups(self) -> dict[str, BackupParameters]:
+        """The parameters of a backup, by volume."""
+        if self.backup is None:
+            return {}
+        return dict(zip(self.volumes, [self.backup, *self.other_backups], strict=True))
+
+    @property
+    def is_backed_up(self) -> bool:
+        """Whether a backup has written the snapshots of all its volumes."""
+        return self.backup is not None and all(part.result for part in self.backups.values())
 
     @property
     def repositories(self) -> list[str]:

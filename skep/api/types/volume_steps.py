@@ -207,6 +207,8 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     IsDump:      it holds the output of a dump command, not the volume's files.
     FileCount:   the number of regular files.
     EntryCount:  the number of names of any type, such as folders and links; 0 for a dump.
+    SetID:       shared by the snapshots that one backup has taken of the volumes `SetVolumes`.
+                 Both are empty for a volume that was backed up alone.
     Warnings:    what restic could not keep; only in the result of `BackUpVolume`.
     """
 
@@ -220,6 +222,8 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     SizeBytes: int = 0
     FileCount: int = 0
     EntryCount: int = 0
+    SetID: str = ""
+    SetVolumes: list[str] = field(default_factory=list)
     Warnings: list[str] = field(default_factory=list)
 
     @property
@@ -250,6 +254,8 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     After: str = ""
     IsWarmUp: bool = False
     IsStopped: bool = False
+    SetID: str = ""
+    SetVolumes: list[str] = field(default_factory=list)
 
 
 class ListSnapshots(Struct, frozen=True, kw_only=True, tag=True):

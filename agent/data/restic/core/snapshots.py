@@ -31,6 +31,8 @@ _RECEIPT: Final = "skep.receipt"
 _BYTES: Final = "skep.bytes"
 _FILES: Final = "skep.files"
 _ENTRIES: Final = "skep.entries"
+_SET: Final = "skep.set"
+_MEMBERS: Final = "skep.members"
 _VOLUME_NAME: Final = re.compile(r"[a-zA-Z0-9][\w.-]{0,254}", re.ASCII)
 _COUNT: Final = re.compile(r"[0-9]{1,18}")
 
@@ -70,7 +72,8 @@ def build_volume_filter(volume: str) -> dict[str, str]:
 def build_backup_spec(step: BackUpVolume, token: str) -> SnapshotSpec:
     """Describe the snapshot of a volume's data. Nothing in it depends on the node."""
     content = "warm-up" if step.IsWarmUp else "dump" if step.Dump else "files"
-    return _build_spec(step, {_OWNER: step.Owner, _CONTENT: content, _BACKUP: token})
+    members = {_SET: step.SetID, _MEMBERS: " ".join(step.SetVolumes)}
+    return _build_spec(step, members | {_OWNER: step.Owner, _CONTENT: content, _BACKUP: token})
 
 
 def build_receipt_spec(
@@ -128,6 +131,9 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
     entries = receipt.get_tag(_ENTRIES) or "0"  # a receipt is valid without this tag
     if not (_VOLUME_NAME.fullmatch(volume) and all(map(_COUNT.fullmatch, (size, files, entries)))):
         raise ValueError("invalid tags")
+    members = entry.get_tag(_MEMBERS).split()
+    if not all(map(_VOLUME_NAME.fullmatch, members)):
+        raise ValueError("invalid members")
     return Snapshot(
         ID=entry.id,
         Time=entry.time,
@@ -139,4 +145,6 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
         SizeBytes=int(size),
         FileCount=int(files),
         EntryCount=int(entries),
+        SetID=entry.get_tag(_SET),
+        SetVolumes=members,
     )

@@ -13,13 +13,19 @@ from manager.data.backups.core.schedule import (
     compute_next_check_ns,
     compute_next_prune_ns,
 )
+from manager.data.backups.core.sets import SetMember, find_backup_set
+from manager.data.core.groups import index_slots
 from manager.data.core.locations import locate_data
 from manager.data.operations.core.machine import find_conflict, start_operation
 from manager.data.repositories.core.access import load_repository
 from manager.data.repositories.core.queue import is_node_busy, list_working, select_users
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
-from manager.services.core.backup_settings import BackupSettings, find_cron_schedule
+from manager.services.core.backup_settings import (
+    BackupSettings,
+    find_cron_schedule,
+    list_backup_settings,
+)
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
@@ -36,7 +42,7 @@ def start_due_backups(
     tx: Transaction, volumes: list[BackupSettings], new_id: Callable[[], str]
 ) -> None:
     """Start the due backups of these volumes, except those whose volume or node is busy."""
-    working = list_working(tx)
+    working, labelled, index = list_working(tx), list_backup_settings(tx), index_slots(tx)
     for settings in volumes:
         record = tx.volume_backups.get(backup_record_id(settings.volume))
         if record is None or not 0 < compute_next_backup_ns(record) <= tx.now_ns:
@@ -48,7 +54,8 @@ def start_due_backups(
             location = locate_data(tx, settings.volume, owner=settings.owner)
             if is_node_busy(tx, working, location.node_id, settings.owner):
                 continue
-            backup = build_backup(tx, settings, location, new_id())
+            members = find_backup_set(tx, SetMember(settings, location), labelled, index)
+            backup = build_backup(tx, members, new_id())
         except SkepError as error:
             record_failure(tx, settings.volume, settings.owner, error.message)
             continue

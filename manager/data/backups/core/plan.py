@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
+from manager.data.backups.core.sets import SetMember
 from manager.data.core.groups import find_group
 from manager.data.core.locations import DataLocation
 from manager.data.repositories.core.access import find_settings_repository
@@ -21,13 +24,41 @@ from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationKind
 
 
-def build_backup(
-    state: State, settings: BackupSettings, location: DataLocation, operation_id: str
-) -> VolumeOperation:
-    """Return the operation that backs up a volume.
+def build_backup(state: State, members: Sequence[SetMember], operation_id: str) -> VolumeOperation:
+    """Return the operation that backs up a set of volumes.
 
     Errors:  Conflict, and those of `find_settings_repository`.
     """
+    owner, *_ = [_check_member(state, member) for member in members]
+    stopped = [member.location for member in members if member.settings.stops]
+    first, *others = [
+        BackupParameters(
+            service_name=settings.service_name,
+            slot=settings.slot,
+            dump=settings.dump,
+            before=settings.before,
+            after=settings.after,
+            is_live=bool(stopped) and not settings.stops,
+        )
+        for settings in (member.settings for member in members)
+    ]
+    repository = find_settings_repository(state, replace(members[0].settings, owner=owner))
+    return VolumeOperation(
+        id=operation_id,
+        kind=VolumeOperationKind.BACKUP,
+        owner=owner,
+        volumes=[member.location.name for member in members],
+        claim_ids=[*dict.fromkeys(claim.id for location in stopped for claim in location.claims)],
+        source_node_id=members[0].location.node_id,
+        repository=repository.secret,
+        backup=first,
+        other_backups=others,
+    )
+
+
+def _check_member(state: State, member: SetMember) -> str:
+    """Check that a volume can be backed up; return its snapshot's owner. Errors: Conflict."""
+    settings, location = member.settings, member.location
     name, owner = location.name, location.owner
     # The snapshot's owner can read it, so a stack gets an unowned volume only if it may mount it.
     if not owner and has_volume_access(state, settings.owner, name, ""):
@@ -40,22 +71,7 @@ def build_backup(
         raise Conflict(
             f"the label {BACKUP_STOP} needs a volume with a home: run `skep volume adopt {name}`"
         )
-    return VolumeOperation(
-        id=operation_id,
-        kind=VolumeOperationKind.BACKUP,
-        owner=owner,
-        volumes=[name],
-        claim_ids=[claim.id for claim in location.claims] if settings.stops else [],
-        source_node_id=location.node_id,
-        repository=find_settings_repository(state, replace(settings, owner=owner)).secret,
-        backup=BackupParameters(
-            service_name=settings.service_name,
-            slot=settings.slot,
-            dump=settings.dump,
-            before=settings.before,
-            after=settings.after,
-        ),
-    )
+    return owner
 
 
 def list_live_copy_warnings(
@@ -75,13 +91,12 @@ def list_live_copy_warnings(
     return [f"warning: volume {location.name}: {LIVE_COPY_WARNING}"] if is_running else []
 
 
-def find_command_container(state: State, operation: VolumeOperation) -> str:
+def find_command_container(state: State, operation: VolumeOperation, volume: str) -> str:
     """Return the container in which a backup runs its commands; "" if the service is stopped.
 
     Errors:  Unavailable while the service should run, but has no healthy task at the volume.
     """
-    assert operation.backup is not None
-    name, slot = operation.backup.service_name, operation.backup.slot
+    name, slot = operation.backups[volume].service_name, operation.backups[volume].slot
     service = state.services.find(name=name)
     tasks = [] if service is None else state.tasks.by(service=service.id)
     tasks = [task for task in tasks if slot in (0, task.slot)]

@@ -136,7 +136,7 @@ def test_volume_without_a_repository_is_refused(shop):
 
 def test_repository_is_created_once_and_a_node_runs_two_backups_at_a_time(shop):
     names = [f"v{number}" for number in range(5)]
-    shop.deploy(stack(app("db", *(volume(name, f"/{name}") for name in names))))
+    shop.deploy(stack(*(app(name, volume(name), on="==host-w1") for name in names)))
 
     shop.finish(shop.start_backups(*names))
 
@@ -177,7 +177,7 @@ def test_backup_follows_a_rotation_of_the_secret(shop):
 
 
 def test_new_address_in_the_secret_starts_a_new_repository(shop):
-    shop.deploy(stack(app("db", volume("pg"), volume("logs", "/logs"))))
+    shop.deploy(stack(app("db", volume("pg")), app("web", volume("logs"))))
     shop.back_up("logs")
 
     shop.rotate("root", "backups", env_file("/mnt/backups"))

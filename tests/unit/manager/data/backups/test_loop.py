@@ -100,8 +100,8 @@ def test_removed_service_ends_the_schedule_and_keeps_the_last_backup(shop):
 
 
 def test_scheduled_backups_of_one_node_take_turns(shop):
-    mounts = [volume(f"v{number}", f"/{number}") for number in range(5)]
-    shop.deploy(stack(app("db", *mounts, labels=backup(schedule="@daily"))))
+    volumes = [volume(f"v{number}", schedule="@daily") for number in range(5)]
+    shop.deploy(stack(*(app(mount.Source, mount, on="==host-w1") for mount in volumes)))
 
     shop.skip_days(1)
 
@@ -173,7 +173,7 @@ def test_damaged_repository_is_not_pruned_and_its_part_is_read_again(shop):
 
 
 def test_check_and_backups_wait_for_each_other(shop):
-    shop.deploy(stack(app("db", volume("pg"), volume("logs", "/logs"))))
+    shop.deploy(stack(app("db", volume("pg")), app("web", volume("logs"))))
     shop.back_up("pg")
     shop.restic.steps.clear()
 

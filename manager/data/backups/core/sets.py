@@ -1,0 +1,63 @@
+"""Find the set of volumes that one backup takes together."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from manager.data.core.groups import SlotIndex, find_group, list_written_together
+from manager.data.core.locations import DataLocation
+from manager.inventory.core.locations import has_volume
+from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_settings import BackupSettings, build_settings
+from manager.state.core.additions import FIELDS
+from manager.state.objects.node import node_volume_id
+from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.compatibility import is_change_disabled
+from skep.api.behavior_changes import VOLUME_SETS
+from skep.api.types.node_volumes import VolumeStorage
+
+
+class SetMember(Struct, frozen=True):
+    """A volume of a backup."""
+
+    settings: BackupSettings
+    location: DataLocation
+
+
+def find_backup_set(
+    state: State,
+    first: SetMember,
+    labelled: Mapping[str, BackupSettings],
+    index: SlotIndex | None = None,
+) -> list[SetMember]:
+    """Return a volume, and after it the other volumes of its set.
+
+    labelled:  the result of `list_backup_settings`.
+    """
+    state, members, home = state.unfiltered, [first], first.location
+    if state.schema < FIELDS[VolumeOperation]["other_backups"] or not _may_join(state, first):
+        return members
+    group = find_group(state, home, index)
+    for name in list_written_together(state, group, home.name)[1:]:
+        settings = labelled.get(name) or build_settings(state, name, [])
+        claims = [claim for claim in group.claims if name in claim.sources]
+        location = DataLocation(name=name, owner=home.owner, node_id=home.node_id, claims=claims)
+        member = SetMember(settings, location)
+        if settings.is_backed_up_with(first.settings) and _may_join(state, member):
+            members.append(member)
+    return members
+
+
+def _may_join(state: State, member: SetMember) -> bool:
+    """Return whether a volume can be in a set. One that no backup can read would fail the rest."""
+    if is_change_disabled(state, VOLUME_SETS) and not member.settings.stops:
+        return False
+    name, node_id, claims = member.location.name, member.location.node_id, member.location.claims
+    copy = state.node_volumes.get(node_volume_id(node_id, name))
+    if copy is not None and copy.storage != VolumeStorage.LOCAL:
+        return False
+    if any(claim.node_id != node_id for claim in claims):
+        return False
+    return any(name in claim.volumes for claim in claims) or bool(has_volume(state, node_id, name))

@@ -1,0 +1,61 @@
+"""Fill the staging volumes of a restore: fetch its snapshots, and load its dumps."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from manager.data.operations.driver import OperationRun
+from manager.data.repositories.open import wait_for_turn
+from manager.data.restores.core.progress import (
+    check_source_lost,
+    get_restore,
+    update_volume,
+)
+from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
+from manager.data.restores.load import load_dump
+from manager.state.objects.owners import get_owner
+from skep.api.types.volume_steps import (
+    FetchSnapshot,
+    StepDone,
+)
+
+
+async def stage_volumes(run: OperationRun) -> None:
+    """Fill the staging volumes that an earlier leader has not filled.
+
+    The nth volume is prepared in the nth staging volume. Those of the dumps follow.
+    """
+    for index, volume in enumerate(get_restore(run.operation).volumes):
+        check_source_lost(run.view(), run.operation)
+        if volume.snapshot is not None and not volume.is_staged:
+            await _stage(run, index)
+            await run.update(partial(update_volume, index=index, is_staged=True))
+
+
+async def _stage(run: OperationRun, index: int) -> None:
+    volumes = get_restore(run.operation).volumes
+    volume, dump_index = volumes[index], len(volumes) + index
+    if volume.load is None:
+        await _fetch(run, index, index, volume.owner)
+        return
+    # The task may mount only the volumes of its own scope.
+    owner = get_owner(run.view().services.get(volume.load.service_id))
+    if not volume.load.task_id:
+        await _fetch(run, index, dump_index, owner)
+    await load_dump(run, index, dump_index, owner)
+
+
+async def _fetch(run: OperationRun, index: int, staging_index: int, owner: str) -> None:
+    volume = get_restore(run.operation).volumes[index]
+    assert volume.snapshot is not None
+    repository = await wait_for_turn(run, volume.repository)
+    await run.report(f"fetching the snapshot {volume.snapshot.ID[:SHORT_ID_LENGTH]}")
+    step = FetchSnapshot(
+        OperationID=run.id,
+        Index=staging_index,
+        Owner=owner,
+        Repository=repository.access,
+        Snapshot=volume.snapshot,
+    )
+    for warning in (await run.step(run.operation.target_node_id, step, StepDone)).Warnings:
+        await run.add_note(f"{volume.name}: {warning}")
