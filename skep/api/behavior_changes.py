@@ -336,6 +336,13 @@ VOLUME_SETS: Final = BehaviorChange(
     "takes the service's set of volumes",
     level=CompatibilityLevel.V0_5,
 )
+PRIVATE_DATA: Final = BehaviorChange(
+    "a volume or folder with a home, unless it is shared",
+    "accepts other stacks as writers, and `skep run` with its only writer's command",
+    "refuses both, also in a parent or child folder",
+    level=CompatibilityLevel.V0_5,
+    per_stack=True,
+)
 GROUPED_FINDINGS: Final = BehaviorChange(
     "the text of `skep status`",
     "has an entry for each finding",
@@ -734,6 +741,21 @@ HOST_PORT_DRAINS: Final = _corrected_in_0_5(
     "a stopping task with a host port or `skep.stop-delay`, and without an overlay network",
     "gets its stop signal at once",
     "gets it after its stop delay, and once its pending connections are accepted",
+)
+SECOND_DATABASE_SERVERS: Final = _corrected_in_0_5(
+    "a second server on a database's volume or folder with a home",
+    "starts, at most with a warning",
+    "is refused or waits; if it already runs, it is an error of `skep status`",
+)
+RESTARTED_TASK_CONTAINERS: Final = _corrected_in_0_5(
+    "the container of a task with a database or other guarded data",
+    "runs beside the task's replacement after `docker restart` or `docker start`",
+    "keeps its task through `docker restart`, and does not start once the task has ended",
+)
+DATABASE_MOUNTS: Final = _corrected_in_0_5(
+    "a database's volume in a backup or restore",
+    "is any volume of a known image",
+    "includes Redis and Valkey, but no volume of settings, sockets, logs or dumps",
 )
 EXCLUSIVE_JOBS: Final = _corrected_in_0_5(
     "a migration, a scheduled job or a run of `skep run JOB` whose node is down",
