@@ -173,6 +173,8 @@ class RepositoryAccess(Struct, frozen=True, kw_only=True):
     """A restic repository and its credentials, as `skep.api.backup_repository` has parsed them.
 
     ID:  the id that the repository must have; "" until it is known.
+    LiteralPassword, LiteralVariables:  the credentials exactly as written, where the rules of env
+         files make something else of them.
     """
 
     Address: str
@@ -181,6 +183,8 @@ class RepositoryAccess(Struct, frozen=True, kw_only=True):
     CACertificates: str = ""
     SSHKey: str = ""
     KnownHosts: str = ""
+    LiteralPassword: str = ""
+    LiteralVariables: dict[str, str] = field(default_factory=dict)
     ID: str = ""
 
     def __repr__(self) -> str:
@@ -259,10 +263,22 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class ListSnapshots(Struct, frozen=True, kw_only=True, tag=True):
-    """List the complete snapshots of one volume, or of all. Result: `list[Snapshot]`, by time."""
+    """List the complete snapshots of one volume, or of all. Result: `list[Snapshot]`, by time.
+
+    MayBePartial:  if a snapshot is unreadable, return `PartialSnapshots` instead of failing. A node
+                   of release 0.4.0 does neither: it leaves the snapshot out.
+    """
 
     Repository: RepositoryAccess
     Volume: str = ""
+    MayBePartial: bool = False
+
+
+class PartialSnapshots(Struct, frozen=True):
+    """The readable snapshots, and a message that names the others and the repair."""
+
+    Snapshots: list[Snapshot]
+    Problem: str
 
 
 DUMP_FILE: Final = "dump"
@@ -300,11 +316,13 @@ class ForgetSnapshots(Struct, frozen=True, kw_only=True, tag=True):
     """Delete snapshots; with `Prune`, also unfinished ones and unused data. Result: `StepDone`.
 
     WriterID:  the cluster whose unfinished snapshots to delete; others may still finish theirs.
+    KnownIDs:  the last good backups, which are not unfinished even if their receipts are lost.
     """
 
     Repository: RepositoryAccess
     IDs: list[str]
     Prune: bool = False
+    KnownIDs: list[str] = field(default_factory=list)
     WriterID: str = ""
 
 
@@ -351,9 +369,13 @@ class BackUpState(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class ListClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):
-    """List the snapshots of states and images. Result: `list[ClusterSnapshot]`, by time."""
+    """List the snapshots of states and images. Result: `list[ClusterSnapshot]`, by time.
+
+    MayBePartial:  leave out unreadable snapshots instead of failing.
+    """
 
     Repository: RepositoryAccess
+    MayBePartial: bool = False
 
 
 class ForgetClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):
