@@ -36,6 +36,9 @@ from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.stacks import find_latest, list_revisions, list_services
+from manager.state.queries.volume_ids import (
+    VolumeID,
+)
 from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -185,7 +188,7 @@ def _make_rollbacks_immediate(tx: Transaction, stack: str, request: StackRollbac
 
 
 def _to_rollback_plan(
-    changeset: Changeset, number: int, backups: Mapping[str, BackupSettings]
+    changeset: Changeset, number: int, backups: Mapping[VolumeID, BackupSettings]
 ) -> StackRollbackPlan:
     changes = forecast_changes(changeset)
     changeset.hazards += iter_backup_hazards(

@@ -15,8 +15,11 @@ from manager.data.repositories.core.records import get_writer_id
 from manager.data.repositories.open import open_repository, wait_for_turn
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.backup import GoodBackup, backup_record_id
+from manager.state.objects.backup import GoodBackup
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.volume_ids import (
+    find_backup_record,
+)
 from manager.state.refs import get_cluster
 from skep.api.types.volume_steps import BackUpVolume, ListSnapshots, Snapshot
 from skep.process.printable import sanitize_line
@@ -121,7 +124,7 @@ async def _find_earlier_snapshot(
     step = ListSnapshots(Repository=repository.access, Volume=volume)
     own = (get_writer_id(run.view()), operation.owner, time_ns // SECOND_NS)
     # An earlier operation may have written a snapshot in the same second.
-    record = run.view().volume_backups.get(backup_record_id(volume))
+    record = find_backup_record(run.view(), volume, operation.owner)
     known_id = record.last_good.snapshot_id if record and record.last_good else ""
     for snapshot in reversed(await run.step(operation.source_node_id, step, list[Snapshot])):
         if (snapshot.WriterID, snapshot.Owner, from_api_time(snapshot.Time) // SECOND_NS) == own:

@@ -31,6 +31,9 @@ from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.node import NodeVolume
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.volume_ids import (
+    VolumeID,
+)
 from manager.state.queries.volume_operations import are_backups_paused
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.ids import new_object_id
@@ -49,8 +52,8 @@ class BackupLoop:
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._settings: dict[str, BackupSettings] | None = None
-        self._next_ns: dict[tuple[str, int], int] = {}
+        self._settings: dict[VolumeID, BackupSettings] | None = None
+        self._next_ns: dict[tuple[VolumeID, int], int] = {}
 
     async def run(self) -> None:
         """Wait for the first backup label or record, and then start operations until cancelled."""
@@ -124,13 +127,14 @@ class BackupLoop:
             await self._store.update(change)
 
     def _map_next_backup_ns(
-        self, view: View, settings: dict[str, BackupSettings]
-    ) -> dict[str, int]:
+        self, view: View, settings: dict[VolumeID, BackupSettings]
+    ) -> dict[VolumeID, int]:
         """Return the next time of each scheduled volume. Cron is evaluated once per change."""
         cache, self._next_ns = self._next_ns, {}
         for record in view.volume_backups.scan():
-            if record.schedule and record.volume in settings:
-                key = record.volume, record.meta.version_index
+            volume = VolumeID(record.volume, record.owner)
+            if record.schedule and volume in settings:
+                key = volume, record.meta.version_index
                 self._next_ns[key] = cache.get(key) or compute_next_backup_ns(record)
         return {volume: time_ns for (volume, _), time_ns in self._next_ns.items() if time_ns}
 

@@ -50,7 +50,7 @@ async def back_up_volumes(env: ClusterEnv, request: BackupRequest) -> list[Volum
             location = locate_data(tx, name, env.rights)
             if env.rights is not UNRESTRICTED:  # before an error can name another scope's secret
                 env.rights.require("update", "claim", location.owner, name)
-            first = SetMember(find_backup_settings(tx, name), location)
+            first = SetMember(find_backup_settings(tx, name, location.owner), location)
             members = find_backup_set(tx, first, labelled, index)
             notes = [
                 warning

@@ -26,7 +26,7 @@ async def forget_expired(run: OperationRun, repository: Repository, node_id: str
         node_id, ListClusterSnapshots(Repository=access), list[ClusterSnapshot]
     )
     own = select_own(snapshots, get_writer_id(view))
-    settings, record = find_backup_settings(view, CLUSTER_STATE), find_record(view)
+    settings, record = find_backup_settings(view, CLUSTER_STATE, ""), find_record(view)
     last_good_id = record.last_good.snapshot_id if record and record.last_good else ""
     ids = list_expired_ids(
         own, settings.retention, settings.zone, last_good_id, now_ns=run.store.now_ns()

@@ -12,7 +12,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
 from manager.state.objects.owners import get_owner
 from manager.state.queries.node_status import get_node_name
-from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.scopes import has_volume_access, may_use_volume
 from manager.state.queries.targets import is_live_task
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
@@ -45,7 +45,7 @@ def locate_data(
 ) -> DataLocation:
     """Return a volume's home, or else the only node that has the volume.
 
-    owner:  prefer this stack's volume, since another scope may use the same name.
+    owner:  find only this stack's volume, since another scope may use the same name.
     Errors:  UnknownVolume; Conflict if the name stands for data on several nodes.
     """
     state = state.unfiltered
@@ -57,7 +57,11 @@ def locate_data(
     claims = [claim for claim in claims if claim.owner == owner] or claims
     copies = [copy for copy in copies if copy.owner in owners]
     places = {c.node_id: c.owner for c in claims} or {c.node_id: c.owner for c in copies}
-    places = places or _find_unreported(state, name, rights)
+    places = places or {
+        node_id: stack
+        for node_id, stack in _find_unreported(state, name, rights).items()
+        if owner is None or has_volume_access(state, owner, name, stack)
+    }
     if not places or name.startswith("/"):
         raise UnknownVolume(name)
     if len(places) > 1:
@@ -97,13 +101,14 @@ def list_node_data(state: State, node_id: str, rights: Rights | Unrestricted) ->
     return [at for at in locations if at.node_id == node_id and not at.name.startswith("/")]
 
 
-def _select_owners(state: State, name: str, owners: set[str], preferred: str | None) -> set[str]:
+def _select_owners(state: State, name: str, owners: set[str], stack: str | None) -> set[str]:
     """Return the stacks whose volume a name stands for, if several scopes use it.
 
     Any team can create a volume with the name of another's. That must not hide the original.
     """
-    stack = preferred or ""
-    return {owner for owner in owners if may_use_volume(state, stack, name, owner)} or owners
+    if stack is not None:
+        return {owner for owner in owners if has_volume_access(state, stack, name, owner)}
+    return {owner for owner in owners if may_use_volume(state, "", name, owner)} or owners
 
 
 def _find_unreported(state: State, name: str, rights: Rights | Unrestricted) -> dict[str, str]:

@@ -28,10 +28,13 @@ from manager.routing.env import ClusterEnv
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
-from manager.state.objects.backup import backup_record_id
 from manager.state.objects.node import Node
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import is_down_but_serving
+from manager.state.queries.volume_ids import (
+    VolumeID,
+    find_backup_record,
+)
 from manager.state.refs import resolve
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError
@@ -64,7 +67,11 @@ async def recover_nodes(
     running = _list_running(env, view, lost.names)
     plan.Groups.extend(describe_restore(view, o, env.store.now_ns()) for o in running)
     groups = _find_groups(env, view, lost.names, running, request, plan)
-    volumes = [name for _, group in groups for name in list_wanted_volumes(group, request.Without)]
+    volumes = [
+        VolumeID(name, location.owner)
+        for location, group in groups
+        for name in list_wanted_volumes(group, request.Without)
+    ]
     snapshots = await _read_all(env, open_stream, volumes, request.Repository)
     arrivals = defaultdict[str, list[VolumeConsumer]](list)
     for location, group in groups:
@@ -73,7 +80,9 @@ async def recover_nodes(
             node_name=lost.names[group.node_id],
             group=group,
             owner=location.owner,
-            snapshots=snapshots,
+            snapshots={
+                v.name: listed for v, listed in snapshots.items() if v.owner == location.owner
+            },
             target=target,
             without=request.Without,
             use_copies=request.UseCopies,
@@ -137,15 +146,15 @@ def _find_groups(
 
 
 async def _read_all(
-    env: ClusterEnv, open_stream: OpenStream, volumes: Sequence[str], named: str
-) -> dict[str, Sequence[StoredSnapshot] | str]:
+    env: ClusterEnv, open_stream: OpenStream, volumes: Sequence[VolumeID], named: str
+) -> dict[VolumeID, Sequence[StoredSnapshot] | str]:
     """Return each volume's snapshots or an error message. Each repository is listed once."""
-    view, results = env.store.view(), dict[str, Sequence[StoredSnapshot] | str]()
-    repositories, users = dict[str, Repository](), defaultdict[str, list[str]](list)
+    view, results = env.store.view(), dict[VolumeID, Sequence[StoredSnapshot] | str]()
+    repositories, users = dict[str, Repository](), defaultdict[str, list[VolumeID]](list)
     for volume in volumes:
         if named or _has_repository(view, volume):
             try:
-                repository = find_repository(view, env.rights, volume, named)
+                repository = find_repository(view, env.rights, volume.name, named, volume.owner)
             except SkepError as error:
                 results[volume] = error.message
             else:
@@ -153,21 +162,21 @@ async def _read_all(
                 users[repository.secret].append(volume)
 
     async def read(repository: Repository) -> None:
-        names = users[repository.secret]
+        ids = users[repository.secret]
         try:
             snapshots = await read_snapshots(env, open_stream, repository, "", "export")
         except Conflict as error:
-            results.update(dict.fromkeys(names, error.message))
+            results.update(dict.fromkeys(ids, error.message))
         else:
-            results.update({n: [s for s in snapshots if s.snapshot.Volume == n] for n in names})
+            results.update({v: [s for s in snapshots if s.snapshot.Volume == v.name] for v in ids})
 
     await asyncio.gather(*map(read, repositories.values()))
     return results
 
 
-def _has_repository(view: View, volume: str) -> bool:
-    record = view.volume_backups.get(backup_record_id(volume))
-    return bool((record and record.last_good) or find_backup_settings(view, volume).repository)
+def _has_repository(view: View, volume: VolumeID) -> bool:
+    record = find_backup_record(view, *volume)
+    return bool((record and record.last_good) or find_backup_settings(view, *volume).repository)
 
 
 async def _start_group(

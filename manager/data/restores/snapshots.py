@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
+from manager.data.core.locations import UnknownVolume, locate_data
 from manager.data.operations.steps import run_step
 from manager.data.repositories.core.access import (
     Repository,
@@ -22,8 +24,7 @@ from manager.data.restores.core.snapshots import (
 from manager.orchestrator.claims.core.consumers import State
 from manager.routing.env import ClusterEnv
 from manager.scheduler.core.scopes import may_run_on
-from manager.services.core.backup_settings import find_backup_settings
-from manager.state.objects.backup import backup_record_id
+from manager.services.core.backup_settings import find_backup_settings, list_backup_settings
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.scopes import find_stack_scope
@@ -37,15 +38,17 @@ from skep.api.types.volume_steps import ListSnapshots, Snapshot
 
 
 def find_repository(
-    state: State, rights: Rights | Unrestricted, volume: str, named: str
+    state: State, rights: Rights | Unrestricted, volume: str, named: str, owner: str | None = None
 ) -> Repository:
     """Return the named repository, or else the one of a volume's backups.
 
+    owner:  the volume's stack; by default that of the user's volume of this name.
     Errors:  NotFound, InvalidArgument, PermissionDenied.
     """
-    settings = find_backup_settings(state, volume)
-    record = state.unfiltered.volume_backups.get(backup_record_id(volume))
-    owner = settings.owner or (record.owner if record else "")
+    state = state.unfiltered
+    owner = _find_owner(state, rights, volume) if owner is None else owner
+    settings = find_backup_settings(state, volume, owner)
+    owner = settings.owner or owner
     is_own = rights is UNRESTRICTED or rights.allows("list", "volume", owner)
     if named or not is_own:
         return find_named_repository(state, rights, named, owner if is_own else "")
@@ -105,6 +108,16 @@ async def list_snapshots(
         Snapshots=[render_snapshot(stored, now_ns) for stored in snapshots],
         Failures=sorted(failures),
     )
+
+
+def _find_owner(state: State, rights: Rights | Unrestricted, volume: str) -> str:
+    """Return the stack of the user's volume of a name, which may be gone or not yet created."""
+    with suppress(UnknownVolume, Conflict):
+        return locate_data(state, volume, rights).owner
+    owners = [other.owner for other in list_backup_settings(state) if other.name == volume]
+    owners += [record.owner for record in state.volume_backups.by(volume=volume)]
+    own = (o for o in owners if rights is UNRESTRICTED or rights.allows("list", "volume", o))
+    return next(own, "")
 
 
 def _is_known(state: State, volume: str) -> bool:

@@ -146,13 +146,13 @@ def review_backups(
         replace(mount, owner=owner) if owner and mount.spec.Name in service_names else mount
         for mount in iter_labelled_mounts(state, dict.fromkeys(removed_names))
     )
-    for volume, all_mounts in group_by_volume(labelled).items():
-        mounts = select_own_mounts(state, all_mounts)
+    for volume_id, all_mounts in group_by_volume(state, labelled).items():
+        volume, mounts = volume_id.name, select_own_mounts(state, volume_id, all_mounts)
         if not any(mount.spec.Name in service_names for mount in mounts):
             if any(mount.spec.Name in service_names for mount in all_mounts):
                 warnings.append(f"volume {volume}: only labels of its own scope set its backups")
             continue
-        settings = build_settings(state, volume, mounts)
+        settings = build_settings(state, volume_id, mounts)
         is_one_stack = bool(mounts[0].owner) and len({mount.owner for mount in mounts}) == 1
         conflicts = errors if is_stack_complete or not is_one_stack else warnings
         conflicts += [f"volume {volume}: {text}" for text in _iter_conflicts(mounts)]

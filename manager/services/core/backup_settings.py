@@ -15,12 +15,15 @@ from msgspec import Struct
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
-from manager.state.objects.claim import Claim
-from manager.state.objects.node import NodeVolume
 from manager.state.objects.owners import get_owner
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
+from manager.state.queries.volume_ids import (
+    VolumeID,
+    find_volume_owner,
+    list_volume_claims,
+)
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.backups import (
@@ -108,6 +111,11 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
     target: str = ""
 
     @property
+    def volume_id(self) -> VolumeID:
+        """The volume's identity."""
+        return VolumeID(self.volume, self.owner)
+
+    @property
     def has_commands(self) -> bool:
         """Whether a backup runs commands in a task."""
         return bool(self.dump or self.before or self.after)
@@ -127,26 +135,36 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
         )
 
 
-def find_backup_settings(state: State, volume: str) -> BackupSettings:
-    """Return a volume's settings, which are the swarm's defaults if it has no labels."""
+def find_backup_settings(state: State, volume: str, stack: str) -> BackupSettings:
+    """Return the settings of a stack's volume; the swarm's defaults if it has no labels."""
     state = state.unfiltered
-    mounts = [mount for mount in iter_labelled_mounts(state) if mount.volume == volume]
-    return build_settings(state, volume, select_own_mounts(state, mounts))
+    groups = group_by_volume(state, (m for m in iter_labelled_mounts(state) if m.volume == volume))
+    volume_id = _identify(state, volume, stack, [other.owner for other in groups])
+    mounts = select_own_mounts(state, volume_id, groups.get(volume_id, []))
+    return build_settings(state, volume_id, mounts)
 
 
 def list_backup_settings(
     state: State, planned: Mapping[str, ServiceSpec | None] | None = None
-) -> dict[str, BackupSettings]:
-    """Return the settings of all volumes with backup labels, in all scopes, by volume name.
+) -> dict[VolumeID, BackupSettings]:
+    """Return the settings of all volumes with backup labels, in all scopes.
 
     planned:  the services that a deploy is about to store, by name; None for a removal.
     """
     state = state.unfiltered
     return {
         volume: build_settings(state, volume, own)
-        for volume, mounts in group_by_volume(iter_labelled_mounts(state, planned)).items()
-        if (own := select_own_mounts(state, mounts))
+        for volume, mounts in group_by_volume(state, iter_labelled_mounts(state, planned)).items()
+        if (own := select_own_mounts(state, volume, mounts))
     }
+
+
+def select_settings(
+    state: State, labelled: Mapping[VolumeID, BackupSettings], volume: str, stack: str
+) -> BackupSettings:
+    """As `find_backup_settings`, given the result of `list_backup_settings`."""
+    volume_id = _identify(state, volume, stack, [v.owner for v in labelled if v.name == volume])
+    return labelled.get(volume_id) or build_settings(state, volume_id, [])
 
 
 def explain_foreign_repository(state: State, stack: str, name: str) -> str:
@@ -242,23 +260,27 @@ def list_volume_names(spec: ServiceSpec, mount: Mount) -> list[tuple[int, str]]:
     return [(slot, name) for slot in slots if (name := expander.expand(mount.Source, slot))]
 
 
-def group_by_volume(mounts: Iterable[LabelledMount]) -> dict[str, list[LabelledMount]]:
+def group_by_volume(
+    state: State, mounts: Iterable[LabelledMount]
+) -> dict[VolumeID, list[LabelledMount]]:
     """Return the mounts of each volume."""
-    groups = defaultdict(list)
+    groups, owners = defaultdict(list), defaultdict[str, list[str]](list)
     for mount in mounts:
-        groups[mount.volume].append(mount)
+        volume = _identify(state, mount.volume, mount.owner, owners[mount.volume])
+        if volume not in groups:
+            owners[mount.volume].append(volume.owner)
+        groups[volume].append(mount)
     return groups
 
 
-def select_own_mounts(state: State, mounts: Sequence[LabelledMount]) -> list[LabelledMount]:
+def select_own_mounts(
+    state: State, volume: VolumeID, mounts: Sequence[LabelledMount]
+) -> list[LabelledMount]:
     """Return one volume's mounts by services of its own scope, the one that runs commands first.
 
     Another scope may be allowed to mount the volume, but not to redirect or delete its backups.
     """
-    if not mounts:
-        return []
-    owner = _find_volume_owner(state, mounts[0].volume, [mount.owner for mount in mounts])
-    scope = find_stack_scope(state, owner)
+    scope = find_stack_scope(state, volume.owner)
     own = (mount for mount in mounts if find_stack_scope(state, mount.owner) is scope)
     return sorted(own, key=lambda mount: (mount.priority, mount.spec.Name))
 
@@ -269,7 +291,9 @@ def merge_labels(mounts: Sequence[LabelledMount]) -> dict[str, str]:
     return {key: text for labels in reversed(levels) for key, text in labels.items()}
 
 
-def build_settings(state: State, volume: str, mounts: Sequence[LabelledMount]) -> BackupSettings:
+def build_settings(
+    state: State, volume: VolumeID, mounts: Sequence[LabelledMount]
+) -> BackupSettings:
     """Return a volume's settings, given the result of `select_own_mounts`."""
     swarm_labels = get_swarm_labels(state)
     defaults = {key: swarm_labels[key] for key in _SWARM_DEFAULTS if key in swarm_labels}
@@ -277,8 +301,8 @@ def build_settings(state: State, volume: str, mounts: Sequence[LabelledMount]) -
     # Keep everything if an older release has stored a retention that cannot be read.
     is_readable = not BACKUP_KEEP.is_set(labels) or BACKUP_KEEP.find(labels)
     return BackupSettings(
-        volume=volume,
-        owner=_find_volume_owner(state, volume, [first.owner] if first else []),
+        volume=volume.name,
+        owner=volume.owner,
         repository=_find_repository(state, mounts),
         schedule=find_cron_schedule(BACKUP_SCHEDULE, labels),
         zone=read_zone(labels),
@@ -309,25 +333,21 @@ def _find_repository(state: State, mounts: Sequence[LabelledMount]) -> str:
     return ""
 
 
-def _find_volume_owner(state: State, volume: str, stacks: Sequence[str]) -> str:
-    """Return the stack whose volume a name stands for, given the stacks that mount that name.
+def _identify(state: State, name: str, stack: str, others: Sequence[str]) -> VolumeID:
+    """Return the volume that a stack mounts. `others` own the labelled volumes of that name.
 
-    Any team can create a volume with the name of another's. The backups stay with the older one.
+    A volume that has neither an owner nor a home counts as that of the first stack to label it.
     """
-    claims, copies = state.claims.by(source=volume), state.node_volumes.by(volume=volume)
-    known: list[Claim | NodeVolume] = [*claims, *copies]
-    if not known:
-        return next(iter(stacks), "")
-    original = min(known, key=lambda item: (item.meta.created_ns, item.owner)).owner
-
-    def is_shared(stack: str) -> bool:
-        pairs = (stack, original), (original, stack)
-        return any(has_volume_access(state, user, volume, owner) for user, owner in pairs)
-
-    owners = [claim.owner for claim in claims if is_shared(claim.owner)]
-    owners = owners or [copy.owner for copy in copies if copy.owner and is_shared(copy.owner)]
-    default = next(filter(is_shared, stacks), "")
-    return default if default in owners or not owners else owners[0]
+    owner = find_volume_owner(state, name, stack)
+    if owner or list_volume_claims(state, name, stack):
+        return VolumeID(name, owner or "")
+    sharing = (
+        other
+        for other in others
+        if find_volume_owner(state, name, other) == owner
+        and (owner is not None or has_volume_access(state, stack, name, other))
+    )
+    return VolumeID(name, stack if stack in others else next(sharing, stack))
 
 
 def _iter_image_volumes(state: State, spec: ServiceSpec) -> Iterator[tuple[int, str]]:

@@ -16,8 +16,10 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import (
     BackupSettings,
     find_backup_settings,
+    group_by_volume,
     iter_labelled_mounts,
     list_backup_settings,
+    select_settings,
 )
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployBackup, StackRevision
@@ -34,12 +36,14 @@ def plan_backups(tx: Transaction, stack: str, removed_names: list[str]) -> list[
     """Return the backups before a deploy, whose services are written tentatively."""
     removed = dict.fromkeys(removed_names)
     own = {
-        mount.volume
-        for mount in iter_labelled_mounts(tx, removed)
-        if mount.spec.Labels.get(NAMESPACE_LABEL) == stack
+        volume
+        for volume, mounts in group_by_volume(tx, iter_labelled_mounts(tx, removed)).items()
+        if any(mount.spec.Labels.get(NAMESPACE_LABEL) == stack for mount in mounts)
     }
     return [
-        DeployBackup(volume=volume, service=settings.service_name, repository=settings.repository)
+        DeployBackup(
+            volume=volume.name, service=settings.service_name, repository=settings.repository
+        )
         for volume, settings in sorted(list_backup_settings(tx, removed).items())
         if volume in own and settings.is_on_deploy and _may_exist(tx, settings)
     ]
@@ -64,15 +68,15 @@ def _iter_startable(state: State, revision: StackRevision) -> Iterator[VolumeOpe
     pruned = filter(None, map(state.services.get, revision.pruned_ids))
     planned = {name: saved.spec for name, saved in revision.snapshot.services.items()}
     labelled = list_backup_settings(state, {**{s.spec.Name: None for s in pruned}, **planned})
-    for volume, settings in labelled.items():
+    for volume_id, settings in labelled.items():
         if state.services.find(name=settings.service_name) is None:  # the deploy renames it
-            former_name = find_backup_settings(state, volume).service_name
-            labelled[volume] = replace(settings, service_name=former_name)
+            former_name = find_backup_settings(state, *volume_id).service_name
+            labelled[volume_id] = replace(settings, service_name=former_name)
     for backup in revision.backups:
         if _find_operation(state, revision, backup):
             continue
         operation_id, volume = _get_operation_id(revision, backup), backup.volume
-        settings = labelled.get(volume) or find_backup_settings(state, volume)
+        settings = select_settings(state, labelled, volume, revision.stack)
         try:
             first = SetMember(settings, locate_data(state, volume, owner=settings.owner))
             operation = build_backup(state, find_backup_set(state, first, labelled), operation_id)

@@ -6,12 +6,16 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from manager.services.core.backup_settings import BackupSettings, list_backup_settings
 from manager.state.core.transaction import Transaction
+from manager.state.queries.volume_ids import (
+    VolumeID,
+    is_same_volume,
+)
 from skep.api.labels.table.backups import BACKUP_ON_DEPLOY, BACKUP_SCHEDULE
 from skep.api.types.hazards import Hazard, HazardKind
 
 
 def iter_backup_hazards(
-    tx: Transaction, before: Mapping[str, BackupSettings], removed_names: Iterable[str] = ()
+    tx: Transaction, before: Mapping[VolumeID, BackupSettings], removed_names: Iterable[str] = ()
 ) -> Iterator[Hazard]:
     """Yield a hazard for each volume that loses its schedule, or else its backups before deploys.
 
@@ -19,8 +23,13 @@ def iter_backup_hazards(
     removed_names:  the services that are still stored, but will be removed.
     """
     after = list_backup_settings(tx, dict.fromkeys(removed_names)) if before else {}
-    for volume, old in sorted(before.items()):
-        new = after.get(volume, BackupSettings(volume=volume))
+    for (volume, owner), old in sorted(before.items()):
+        same = (
+            s
+            for s in after.values()
+            if s.volume == volume and is_same_volume(tx, volume, owner, s.owner)
+        )
+        new = after.get(old.volume_id) or next(same, BackupSettings(volume=volume))
         if old.schedule is not None and new.schedule is None:
             message, label = "its scheduled backups end", BACKUP_SCHEDULE.name
         elif old.is_on_deploy and not new.is_on_deploy:

@@ -12,7 +12,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from manager.state.core.tables import Table
-from manager.state.objects.backup import GoodBackup
+from manager.state.objects.backup import GoodBackup, VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
@@ -95,10 +95,11 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
-    VolumeOperation: {"drains": 5, "other_backups": 5, "is_stalled": 5},
+    VolumeBackup: {"former_scope_id": 5},
+    VolumeOperation: {"former_scope_id": 5, "drains": 5, "other_backups": 5, "is_stalled": 5},
     BackupParameters: {"is_live": 5},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
-    Snapshot: {"SetID": 5, "SetVolumes": 5},
+    Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},
     Claim: {"source": 4, "reserved": 4},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }

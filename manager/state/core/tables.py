@@ -432,7 +432,12 @@ VOLUME_OPERATIONS: Table[VolumeOperation] = Table(
     },
 )
 VOLUME_BACKUPS: Table[VolumeBackup] = Table(
-    "volume_backup", VolumeBackup, {"owner": _attribute_index("owner")}
+    "volume_backup",
+    VolumeBackup,
+    {
+        "owner": _attribute_index("owner"),
+        "volume": TableIndex(lambda record: [record.volume], ("volume",)),
+    },
 )
 BACKUP_REPOSITORIES: Table[BackupRepository] = Table(
     "backup_repository", BackupRepository, {"owner": _attribute_index("owner")}

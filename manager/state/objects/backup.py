@@ -14,7 +14,7 @@ CLUSTER_STATE: Final = ""
 
 
 def backup_record_id(name: str) -> str:
-    """Return the id of the record of a volume, or of the repository in the secret `name`."""
+    """Return the id of a record. A volume's record may have another: see `find_backup_record`."""
     return sha256(name.encode()).hexdigest()[:25]
 
 
@@ -59,10 +59,12 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     schedule, zone:  the cron expression and its time zone; "" if there is no schedule.
     scheduled_ns:    since when the volume has this schedule.
     failure:         None once a backup has succeeded.
+    former_scope_id: the scope that keeps these backups, after `owner` has left it.
     """
 
     volume: str = ""
     owner: str = ""
+    former_scope_id: str = ""
     schedule: str = ""
     zone: str = "UTC"
     scheduled_ns: int = 0

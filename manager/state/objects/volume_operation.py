@@ -53,6 +53,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     """A move, a backup or a restore. It is stored before any node takes a step of it.
 
     owner:           the stack of its volumes; "" for an operation of the whole cluster.
+    former_scope_id: the scope in which it has run, after `owner` has left that scope.
     volumes:         the volumes that it works on. A volume has one active operation at a time.
     claim_ids:       the claims whose tasks it stops, and which it gives to the target node.
     source_node_id:  the node that has the data, if any.
@@ -74,6 +75,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     kind: VolumeOperationKind = VolumeOperationKind.MOVE
     phase: VolumeOperationPhase = VolumeOperationPhase.PREPARING
     owner: str = ""
+    former_scope_id: str = ""
     volumes: list[str] = field(default_factory=list)
     claim_ids: list[str] = field(default_factory=list)
     source_node_id: str = ""

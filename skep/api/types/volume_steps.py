@@ -207,6 +207,7 @@ class RepositoryInfo(Struct, frozen=True):
 class Snapshot(Struct, frozen=True, kw_only=True):
     """A complete backup of a volume. `Time` is by the leader's clock, in RFC 3339.
 
+    ScopeID:     the identity of the scope that `Owner` was in; "" if that was not recorded.
     WriterID:    tells a restored cluster from its original, which has the same `ClusterID`.
     IsDump:      it holds the output of a dump command, not the volume's files.
     FileCount:   the number of regular files.
@@ -220,6 +221,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     Time: str
     Volume: str
     Owner: str = ""
+    ScopeID: str = ""
     ClusterID: str = ""
     WriterID: str = ""
     IsDump: bool = False
@@ -251,6 +253,7 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     Owner: str
     ClusterID: str
     Time: str
+    ScopeID: str = ""
     WriterID: str = ""
     ContainerID: str = ""
     Dump: str = ""

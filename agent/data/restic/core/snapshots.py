@@ -25,6 +25,7 @@ _VOLUME: Final = "skep.source"
 _CLUSTER: Final = "skep.cluster"
 _WRITER: Final = "skep.writer"
 _OWNER: Final = "skep.owner"
+_SCOPE: Final = "skep.scope"
 _CONTENT: Final = "skep.content"
 _BACKUP: Final = "skep.run"
 _RECEIPT: Final = "skep.receipt"
@@ -73,7 +74,8 @@ def build_backup_spec(step: BackUpVolume, token: str) -> SnapshotSpec:
     """Describe the snapshot of a volume's data. Nothing in it depends on the node."""
     content = "warm-up" if step.IsWarmUp else "dump" if step.Dump else "files"
     members = {_SET: step.SetID, _MEMBERS: " ".join(step.SetVolumes)}
-    return _build_spec(step, members | {_OWNER: step.Owner, _CONTENT: content, _BACKUP: token})
+    owners = {_OWNER: step.Owner, _SCOPE: step.ScopeID}
+    return _build_spec(step, members | owners | {_CONTENT: content, _BACKUP: token})
 
 
 def build_receipt_spec(
@@ -139,6 +141,7 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
         Time=entry.time,
         Volume=volume,
         Owner=entry.get_tag(_OWNER),
+        ScopeID=entry.get_tag(_SCOPE),
         ClusterID=entry.get_tag(_CLUSTER),
         WriterID=entry.get_tag(_WRITER),
         IsDump=entry.get_tag(_CONTENT) == "dump",

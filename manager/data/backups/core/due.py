@@ -27,8 +27,12 @@ from manager.services.core.backup_settings import (
     list_backup_settings,
 )
 from manager.state.core.transaction import Transaction
-from manager.state.objects.backup import BackupRepository, backup_record_id
+from manager.state.objects.backup import BackupRepository
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.volume_ids import (
+    find_backup_record,
+    list_volume_operations,
+)
 from skep.api.errors import SkepError
 from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.volume_operations import VolumeOperationKind as Kind
@@ -44,11 +48,11 @@ def start_due_backups(
     """Start the due backups of these volumes, except those whose volume or node is busy."""
     working, labelled, index = list_working(tx), list_backup_settings(tx), index_slots(tx)
     for settings in volumes:
-        record = tx.volume_backups.get(backup_record_id(settings.volume))
+        record = find_backup_record(tx, settings.volume, settings.owner)
         if record is None or not 0 < compute_next_backup_ns(record) <= tx.now_ns:
             continue
         # A move or a restore may have the volume on two nodes, or on none.
-        if any(other.is_active for other in tx.volume_operations.by(volume=settings.volume)):
+        if any(other.is_active for other in list_volume_operations(tx, *settings.volume_id)):
             continue
         try:
             location = locate_data(tx, settings.volume, owner=settings.owner)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import count
 
 from msgspec.structs import replace
 
@@ -13,6 +14,11 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import CLUSTER_STATE, GoodBackup, VolumeBackup, backup_record_id
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.secret_versions import find_secret
+from manager.state.queries.volume_ids import (
+    VolumeID,
+    find_backup_record,
+    list_volume_copies,
+)
 
 
 def record_success(tx: Transaction, volume: str, owner: str, backup: GoodBackup) -> None:
@@ -29,14 +35,14 @@ def record_failure(
     _store(tx, replace(record, failure=failure))
 
 
-def needs_sync(state: State, settings: Mapping[str, BackupSettings]) -> bool:
+def needs_sync(state: State, settings: Mapping[VolumeID, BackupSettings]) -> bool:
     """Return whether `sync_records` would change anything."""
     return any(_iter_changes(state, settings, 0)) or any(_iter_unused_repository_ids(state))
 
 
-def sync_records(tx: Transaction, settings: Mapping[str, BackupSettings]) -> None:
+def sync_records(tx: Transaction, settings: Mapping[VolumeID, BackupSettings]) -> None:
     """Store new, changed and ended schedules, and remove the records that say nothing any more."""
-    for old, new in [*_iter_changes(tx, settings, tx.now_ns)]:
+    for old, new in _iter_changes(tx, settings, tx.now_ns):
         if new is not None:
             _store(tx, new)
         elif old is not None:
@@ -46,12 +52,18 @@ def sync_records(tx: Transaction, settings: Mapping[str, BackupSettings]) -> Non
 
 
 def _iter_changes(
-    state: State, settings: Mapping[str, BackupSettings], now_ns: int
+    state: State, settings: Mapping[VolumeID, BackupSettings], now_ns: int
 ) -> Iterator[tuple[VolumeBackup | None, VolumeBackup | None]]:
-    volumes = {*settings, *(record.volume for record in state.volume_backups.scan())}
-    for volume in sorted(volumes - {CLUSTER_STATE}):
-        old = state.volume_backups.get(backup_record_id(volume))
-        if (new := _apply_settings(state, old, settings.get(volume), now_ns)) != old:
+    """Yield (old, new) for each record. Store it at once, so that a namesake gets another id."""
+    unlabelled = {r.id: r for r in state.volume_backups.scan() if r.volume != CLUSTER_STATE}
+    for volume in sorted(settings):
+        old = _find_own_record(state, *volume)
+        if old is not None:
+            unlabelled.pop(old.id, None)
+        if (new := _apply_settings(state, old, settings[volume], now_ns)) != old:
+            yield old, new
+    for _, old in sorted(unlabelled.items()):
+        if (new := _apply_settings(state, old, None, now_ns)) != old:
             yield old, new
 
 
@@ -67,7 +79,7 @@ def _apply_settings(
         return None
     # Nothing retries a failure once the schedule has ended, so it would be reported forever.
     record = replace(old, schedule="", scheduled_ns=0, failure=None) if old.schedule else old
-    if settings is not None or state.node_volumes.count(volume=old.volume):
+    if settings is not None or list_volume_copies(state, old.volume, old.owner):
         return record if record.last_good or record.failure else None
     # The volume is gone. A restore still finds its repository by the record.
     last = record.last_good
@@ -81,13 +93,21 @@ def _iter_unused_repository_ids(state: State) -> Iterator[str]:
     return (record.id for record in records if find_secret(state, {}, record.secret) is None)
 
 
+def _find_own_record(state: State, volume: str, owner: str) -> VolumeBackup | None:
+    """Return a volume's record, unless it is that of another scope which shares the volume."""
+    record = find_backup_record(state, volume, owner)
+    is_own = record and find_stack_scope(state, record.owner) is find_stack_scope(state, owner)
+    return record if is_own else None
+
+
 def _get_record(state: State, volume: str, owner: str) -> VolumeBackup:
-    """Return a volume's record, or a new one. Another scope does not inherit it with the name."""
-    new = VolumeBackup(id=backup_record_id(volume), volume=volume, owner=owner)
-    if (old := state.volume_backups.get(new.id)) is None:
-        return new
-    is_same_scope = find_stack_scope(state, old.owner) is find_stack_scope(state, owner)
-    return replace(old, owner=owner) if is_same_scope else replace(new, meta=old.meta)
+    """Return a volume's record, or a new one."""
+    if (old := _find_own_record(state, volume, owner)) is not None:
+        return replace(old, owner=owner)
+    # The first record of a name has the id under which managers of 0.4.0 look for it.
+    ids = (backup_record_id(f"{volume}/{n}" if n else volume) for n in count())
+    record_id = next(id_ for id_ in ids if id_ not in state.volume_backups)
+    return VolumeBackup(id=record_id, volume=volume, owner=owner)
 
 
 def _store(tx: Transaction, record: VolumeBackup) -> None:

@@ -10,11 +10,14 @@ from manager.data.core.groups import SlotIndex, find_group, list_written_togethe
 from manager.data.core.locations import DataLocation
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.consumers import State
-from manager.services.core.backup_settings import BackupSettings, build_settings
+from manager.services.core.backup_settings import BackupSettings, select_settings
 from manager.state.core.additions import FIELDS
 from manager.state.objects.node import node_volume_id
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.volume_ids import (
+    VolumeID,
+)
 from skep.api.behavior_changes import VOLUME_SETS
 from skep.api.types.node_volumes import VolumeStorage
 
@@ -29,7 +32,7 @@ class SetMember(Struct, frozen=True):
 def find_backup_set(
     state: State,
     first: SetMember,
-    labelled: Mapping[str, BackupSettings],
+    labelled: Mapping[VolumeID, BackupSettings],
     index: SlotIndex | None = None,
 ) -> list[SetMember]:
     """Return a volume, and after it the other volumes of its set.
@@ -41,7 +44,7 @@ def find_backup_set(
         return members
     group = find_group(state, home, index)
     for name in list_written_together(state, group, home.name)[1:]:
-        settings = labelled.get(name) or build_settings(state, name, [])
+        settings = select_settings(state, labelled, name, first.settings.owner)
         claims = [claim for claim in group.claims if name in claim.sources]
         location = DataLocation(name=name, owner=home.owner, node_id=home.node_id, claims=claims)
         member = SetMember(settings, location)

@@ -37,9 +37,7 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
         snapshot.ID
         for volume, settings in list_backup_settings(state).items()
         if settings.repository == secret
-        for snapshot in select_expired(
-            groups[volume, settings.owner], settings.retention, settings.zone
-        )
+        for snapshot in select_expired(groups[volume], settings.retention, settings.zone)
         if snapshot.ID not in last_ids  # it is not the newest if the clock was set back
     ]
 

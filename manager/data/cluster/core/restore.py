@@ -71,7 +71,7 @@ def give_up_nodes(tx: Transaction) -> None:
 def list_backed_up_volumes(state: State) -> set[str]:
     """Return the volumes that may have snapshots. The first may be newer than the state."""
     recorded = {record.volume for record in state.volume_backups if record.last_good}
-    return {*list_backup_settings(state), *recorded}
+    return {volume.name for volume in list_backup_settings(state)} | recorded
 
 
 def _claim_backed_up_volumes(tx: Transaction) -> None:

@@ -16,11 +16,13 @@ from manager.inventory.core.mounts import list_task_mounts
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.reporting.search import to_natural_key
 from manager.state.core.query import View
-from manager.state.objects.backup import backup_record_id
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.volume_ids import (
+    find_backup_record,
+)
 from skep.api.filters import Filters
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.volume_listing import ListedCopy, ListedVolume, MeasuredVolume
@@ -132,9 +134,7 @@ def render_rows(view: View, groups: Sequence[VolumeGroup], now_ns: int) -> list[
 def _render_row(
     view: View, group: VolumeGroup, users: ServicesByVolume, now_ns: int
 ) -> ListedVolume:
-    record = view.volume_backups.get(backup_record_id(group.name))
-    if record is not None and not may_use_volume(view, group.owner, group.name, record.owner):
-        record = None
+    record = find_backup_record(view, group.name, group.owner)
     backup, problem = record and record.last_good, record and check_backup(view, record, now_ns)
     sizes = [size for size in group.places.values() if size is not None]
     return ListedVolume(

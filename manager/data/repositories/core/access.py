@@ -13,13 +13,15 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import (
     BackupSettings,
     explain_foreign_repository,
-    find_backup_settings,
 )
 from manager.state.objects.backup import BackupRepository, backup_record_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.secret_versions import find_secret
+from manager.state.queries.volume_ids import (
+    find_backup_record,
+)
 from skep.api.access.rights import Requirement, Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.backup_repository import RepositoryKind, parse_location, parse_repository
@@ -92,11 +94,6 @@ def get_swarm_repository_name(state: State) -> str:
     return name if secret is None else secret.spec.Name
 
 
-def find_volume_repository(state: State, volume: str) -> Repository:
-    """Return the repository of a volume's backups. Errors: as `find_settings_repository`."""
-    return find_settings_repository(state, find_backup_settings(state, volume))
-
-
 def find_settings_repository(state: State, settings: BackupSettings) -> Repository:
     """Return the repository that a volume's labels or the swarm name, within the owner's scope.
 
@@ -104,7 +101,7 @@ def find_settings_repository(state: State, settings: BackupSettings) -> Reposito
     Errors:  NotFound, InvalidArgument, PermissionDenied.
     """
     state, name, owner = state.unfiltered, settings.repository, settings.owner
-    record = state.volume_backups.get(backup_record_id(settings.volume))
+    record = find_backup_record(state, settings.volume, owner)
     if not settings.service_name and record and record.last_good:
         last_name = record.last_good.repository
         if owner in ("", record.owner) and find_secret(state, {}, last_name):

@@ -18,11 +18,13 @@ from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
 from manager.state.core.transaction import Transaction
-from manager.state.objects.backup import backup_record_id
 from manager.state.objects.node import Node
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.volume_ids import (
+    find_backup_record,
+)
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
@@ -83,7 +85,7 @@ def list_node_data(
         is_settled = copy.copy_of or name in without or has_home
         if is_settled or not is_local or not is_permitted(copy.owner):
             continue
-        record = state.volume_backups.get(backup_record_id(name))
+        record = find_backup_record(state, name, copy.owner)
         copies = [other for other in state.node_volumes.by(volume=name) if is_same(other.owner)]
         others = [c for c in copies if c.node_id != node_id and is_up(state.nodes.get(c.node_id))]
         has_backup = record is not None and record.last_good is not None

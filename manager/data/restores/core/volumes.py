@@ -169,7 +169,7 @@ def _find_load(state: State, volume: RestoredVolume, stored: StoredSnapshot) -> 
     """Return the load command of the volume's own service, or else of the snapshot's service."""
     snapshot = stored.snapshot
     for name, owner in ((volume.name, volume.owner), (snapshot.Volume, snapshot.Owner)):
-        settings = find_backup_settings(state, name)
+        settings = find_backup_settings(state, name, owner)
         service = state.services.find(name=settings.service_name) if settings.load else None
         is_own = find_stack_scope(state, get_owner(service)) is find_stack_scope(state, owner)
         if service is not None and is_own:

@@ -19,6 +19,10 @@ from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.volume_ids import (
+    VolumeID,
+    find_volume_owner,
+)
 from skep.api.behavior_changes import BACKUP_ADVICE
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.types.overview import Finding, StatusAdvice
@@ -82,19 +86,20 @@ def _advise_on_backups(view: View) -> list[StatusAdvice]:
 
 def _list_unprotected(view: View) -> list[str]:
     """Return the volumes in use without a schedule label, even if they have an old snapshot."""
-    names = {
-        name
+    volumes = {
+        VolumeID(name, find_volume_owner(view, name, claim.owner) or "")
         for claim in view.claims
         for name in claim.volumes
         if claim.node_id and not name.startswith("/") and _is_mounted(view, claim, name)
     }
     whole = view.unfiltered
-    mounts = group_by_volume(iter_labelled_mounts(whole)) if names else {}
-    return [
-        name
-        for name in names
-        if not BACKUP_SCHEDULE.is_set(merge_labels(select_own_mounts(whole, mounts.get(name, []))))
-    ]
+    groups = group_by_volume(whole, iter_labelled_mounts(whole)) if volumes else {}
+    scheduled = {
+        volume
+        for volume, mounts in groups.items()
+        if BACKUP_SCHEDULE.is_set(merge_labels(select_own_mounts(whole, volume, mounts)))
+    }
+    return [*{volume.name for volume in volumes - scheduled}]
 
 
 def _is_mounted(view: View, claim: Claim, name: str) -> bool:

@@ -70,10 +70,10 @@ class WebhookRouter:
             self._ids["stack", stack].add(webhook.id)
 
     def _add_volumes(self, view: View) -> None:
-        for volume, mounts in group_by_volume(iter_labelled_mounts(view)).items():
-            for mount in select_own_mounts(view, mounts):
+        for volume, mounts in group_by_volume(view, iter_labelled_mounts(view)).items():
+            for mount in select_own_mounts(view, volume, mounts):
                 if ("service", mount.spec.Name) in self._ids:
-                    self._ids["volume", volume] |= self._ids["service", mount.spec.Name]
+                    self._ids["volume", volume.name] |= self._ids["service", mount.spec.Name]
 
 
 def iter_subscribers(view: View) -> Iterator[Service]:

@@ -25,7 +25,6 @@ from manager.orchestrator.claims.core.consumers import (
 )
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.scheduler.core.place import NO_NODE
-from manager.state.objects.backup import backup_record_id
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
@@ -38,6 +37,9 @@ from manager.state.queries.node_status import (
     is_up,
 )
 from manager.state.queries.targets import is_live_task, is_target
+from manager.state.queries.volume_ids import (
+    find_backup_record,
+)
 from manager.state.queries.volume_operations import find_hold
 from skep.api.types.claims import describe_data
 from skep.api.types.nodes import NodeAvailability, NodeState
@@ -228,8 +230,8 @@ def _explain_no_node(state: State, consumer: VolumeConsumer, claims: Sequence[Cl
 
 
 def _has_backup(state: State, claims: Sequence[Claim]) -> bool:
-    ids = (backup_record_id(volume) for claim in claims for volume in claim.volumes)
-    return any(record and record.last_good for record in map(state.volume_backups.get, ids))
+    records = (find_backup_record(state, name, c.owner) for c in claims for name in c.volumes)
+    return any(record and record.last_good for record in records)
 
 
 def _describe_claim(claim: Claim) -> str:

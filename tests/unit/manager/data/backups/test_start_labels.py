@@ -31,7 +31,7 @@ def test_labels_of_a_service_cover_the_volumes_that_it_writes_to(shop):
     shop.deploy(stack(app("db", *mounts, labels=DAILY)))
 
     schedules = {
-        name: s.schedule and s.schedule.cron for name, s in list_backup_settings(shop.view).items()
+        s.volume: s.schedule and s.schedule.cron for s in list_backup_settings(shop.view).values()
     }
 
     assert schedules == {
@@ -46,7 +46,7 @@ def test_labels_of_a_volume_a_service_and_the_swarm_combine(shop):
     rows = volume("pg", schedule="0 3 * * *")
     shop.deploy(stack(app("admin", rows), app("db", rows, labels=backup(**DUMP))))
 
-    settings = find_backup_settings(shop.view, "pg")
+    settings = find_backup_settings(shop.view, "pg", "shop")
 
     assert (settings.service_name, settings.dump, settings.target) == (
         "shop_db",
@@ -61,7 +61,7 @@ def test_commands_of_a_volume_run_in_a_service_that_writes_to_it(shop):
     reader = app("b", replace(rows, ReadOnly=True))
     shop.deploy(stack(app("a", rows, mode=job(1)), reader, app("db", rows)))
 
-    assert find_backup_settings(shop.view, "pg").service_name == "shop_db"
+    assert find_backup_settings(shop.view, "pg", "shop").service_name == "shop_db"
 
 
 @pytest.mark.parametrize(

@@ -203,7 +203,9 @@ def test_team_does_not_get_the_snapshot_of_a_volume_that_its_service_only_names(
     shop.create("alice", "shop_db", IN_SHOP, ledger, idle, labels(backup(schedule="@daily")))
     shop.wait(1)
 
-    assert shop.record("ledger") is None
+    shop.skip_days(1)
+
+    assert "volume ledger not found" in shop.record("ledger").failure.message
     assert shop.back_up("ledger").owner == ""
 
 
