@@ -23,10 +23,22 @@ class CopyKind(StrEnum):
     """An operation has failed after it had installed this data, so no service has used it."""
     LOST = "lost"
     """The volume was restored without its node, so only the copy may have the last writes."""
+    FAILED = "failed"
+    """A restore has installed this data, and was rolled back. A service may have written to it."""
 
     def matches(self, copy_name: str) -> bool:
         """Return whether a kept copy is of this kind."""
         return copy_name.rpartition(".")[2].startswith(f"{self}-")
+
+
+def may_have_own_writes(copy_name: str) -> bool:
+    """Return whether a kept copy may have writes that no user has given up."""
+    return CopyKind.LOST.matches(copy_name) or CopyKind.FAILED.matches(copy_name)
+
+
+def get_operation_prefix(copy_name: str) -> str:
+    """Return the beginning of the id of the operation that has kept a copy."""
+    return copy_name.rpartition("-")[2]
 
 
 class MovedCopy(Struct, frozen=True):
@@ -51,6 +63,6 @@ def list_moved_copies(state: State, volume: str, owner: str) -> list[MovedCopy]:
 
 def _find_time_ns(state: State, copy: NodeVolume) -> int:
     # A node that was down at the end of the move has renamed its volume only later.
-    prefix = copy.name.rpartition("-")[2]
+    prefix = get_operation_prefix(copy.name)
     moves = (o for o in state.volume_operations.by(volume=copy.copy_of) if o.id.startswith(prefix))
     return next((move.stopped_ns for move in moves), 0) or from_api_time(copy.created_at)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from manager.data.moves.core.drains import settle_drains
 from manager.data.moves.core.plan import check_move, explain_queue, list_flush_commands
 from manager.data.operations.cleanups import describe_kept_copy
-from manager.data.operations.core.machine import build_kept_name
+from manager.data.operations.core.machine import advise_return, build_kept_name
 from manager.data.operations.driver import Driver, OperationRun
 from manager.data.operations.steps import StepFailed
 from manager.dispatcher.core.member_names import get_container_id
@@ -79,6 +79,13 @@ class MoveDriver(Driver):
         """Check once more that the tasks can start on the target node."""
         check_move(tx, operation)
         return operation
+
+    def on_failed_start(
+        self, tx: Transaction, operation: VolumeOperation, cause: str
+    ) -> VolumeOperation:
+        """Name the way back. The data is the same, so a rollback could only lose new writes."""
+        notes = [*operation.notes, advise_return(operation, operation.volumes[0])]
+        return replace(operation, notes=[*dict.fromkeys(notes)])
 
     def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
         """Start or call off the drains that wait for the move."""

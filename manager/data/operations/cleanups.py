@@ -8,7 +8,7 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from manager.data.core.copies import CopyKind
+from manager.data.core.copies import CopyKind, may_have_own_writes
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import OperationRun
 from manager.state.core.transaction import Transaction
@@ -69,11 +69,10 @@ async def _clean_up(run: OperationRun, cleanup: Cleanup) -> str:
 def describe_kept_copy(node_name: str, volume: str, kept_name: str) -> str:
     """Return the note about a copy that a node keeps."""
     command = (
-        f"skep volume prune {kept_name}"
-        if CopyKind.LOST.matches(kept_name)
-        else "skep volume prune"
+        f"skep volume prune {kept_name}" if may_have_own_writes(kept_name) else "skep volume prune"
     )
-    return f"{node_name} keeps its old copy of {volume} as {kept_name}, until `{command}`"
+    subject = "the restored data" if CopyKind.FAILED.matches(kept_name) else "its old copy"
+    return f"{node_name} keeps {subject} of {volume} as {kept_name}, until `{command}`"
 
 
 def _remove_cleanup(

@@ -132,11 +132,21 @@ class Driver:
     async def prepare(self, run: OperationRun) -> None:
         """Do all that is possible while the tasks run."""
 
+    def on_stop(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+        """Add to the transaction that follows `prepare`, before it stops the tasks."""
+        return operation
+
     async def finish(self, run: OperationRun) -> None:
         """Do the rest, while the tasks of the operation's claims are stopped."""
 
     def on_switch(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Add to the transaction that follows `finish`, before it moves the operation's claims."""
+        return operation
+
+    def on_failed_start(
+        self, tx: Transaction, operation: VolumeOperation, cause: str
+    ) -> VolumeOperation:
+        """Begin a rollback if the tasks do not start after the switch, or else add advice."""
         return operation
 
     def describe_result(self, view: View, operation: VolumeOperation) -> str:

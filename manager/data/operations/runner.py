@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import structlog
@@ -80,15 +81,18 @@ class Runner:
         if run.operation.phase is Phase.FINISHING:
             await self._retry(self._finish)
         await self._retry(self._wait_for_start)
+        if run.operation.phase is Phase.PREPARING:  # it rolls back
+            await self._advance()
 
     async def _prepare(self) -> None:
         run = self._run
         await run.wait_while(lambda v: explain_delayed_stop(v, run.operation), _WAIT_TIMEOUT_S)
-        if run.operation.claim_ids and run.operation.target_node_id:
+        operation = run.operation
+        if operation.claim_ids and operation.target_node_id and not operation.rollback_cause:
             await run.store.update(lambda tx: create_pull_tasks(tx, run.operation))
             await run.wait_while(lambda view: explain_pulls(view, run.operation), _WAIT_TIMEOUT_S)
         await self._driver.prepare(run)
-        await run.update(stop_tasks)
+        await run.update(lambda tx, o: stop_tasks(tx, self._driver.on_stop(tx, o)))
 
     async def _wait_for_stop(self) -> None:
         def explain(view: View) -> str:
@@ -105,14 +109,23 @@ class Runner:
     async def _wait_for_start(self) -> None:
         run = self._run
 
-        def explain(view: View) -> str:
-            progress = assess_start(view, run.operation, run.store.now_ns())
+        def explain(ignored_slots: Sequence[str], view: View) -> str:
+            progress = assess_start(view, run.operation, run.store.now_ns(), ignored_slots)
             if progress.has_failed:
                 raise Conflict(progress.reason)
             return progress.reason
 
         await wait_first(try_cleanups(run), run.clock.sleep(_CLEANUP_TIMEOUT_S))
-        await run.wait_while(explain, _START_TIMEOUT_S)
+        fallback = run.operation.restore and run.operation.restore.fallback
+        try:
+            # Only the replicas that have worked on the old data decide on a rollback.
+            if fallback and fallback.broken_slots:
+                await run.wait_while(partial(explain, fallback.broken_slots), _START_TIMEOUT_S)
+            await run.wait_while(partial(explain, ()), _START_TIMEOUT_S)
+        except Conflict as error:
+            change = partial(self._driver.on_failed_start, cause=error.message)
+            if (await run.update(change)).phase is Phase.STARTING:
+                raise
 
     async def _retry(self, work: Callable[[], Awaitable[None]]) -> None:
         """Repeat the work of the current phase while it is unavailable, and not for too long."""
@@ -150,7 +163,11 @@ class Runner:
             message = f"{error}; `skep volume ls` shows whether the data was replaced"
         else:
             message = error
-        ended = end_operation(tx, operation, Phase.FAILED if error else Phase.COMPLETED, message)
+        if cause := operation.rollback_cause:
+            is_back = operation.phase is Phase.STARTING
+            message = f"{cause}; {'' if is_back else 'the rollback has failed too: '}{message}"
+        phase = Phase.FAILED if error or cause else Phase.COMPLETED
+        ended = end_operation(tx, operation, phase, message)
         self._driver.on_end(tx, ended)
         return ended
 

@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from msgspec.structs import replace
 
 from manager.data.operations.cleanups import describe_kept_copy
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import Driver, OperationRun
+from manager.data.operations.steps import StepFailed
+from manager.data.restores.core.points import record_points
 from manager.data.restores.core.progress import (
     check_source_lost,
     get_restore,
     settle_claims,
+)
+from manager.data.restores.core.rollback import (
+    record_fallback,
+    revive_replicas,
+    roll_back,
+    settle_failed_start,
 )
 from manager.data.restores.stage import stage_volumes
 from manager.state.core.query import View
@@ -21,6 +31,7 @@ from skep.api.types.volume_steps import (
     CheckInstall,
     InstallVolume,
     KeptCopy,
+    RetireVolume,
     StepDone,
     VolumeDefinition,
     build_staging_name,
@@ -33,35 +44,56 @@ class RestoreDriver(Driver):
     async def prepare(self, run: OperationRun) -> None:
         """Fill the staging volumes, and check that the node can install them."""
         await stage_volumes(run)
+        await _retire_old_data(run)
         await _check_installs(run, is_final=False)
         check_source_lost(run.view(), run.operation)
 
+    def on_stop(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+        """Record the state to which a rollback returns."""
+        return record_fallback(tx, operation)
+
     async def finish(self, run: OperationRun) -> None:
-        """Give the staging volumes their names."""
+        """Give the staging volumes their names: all of them, or none."""
         if not get_restore(run.operation).is_installing:
             await _check_installs(run, is_final=True)
             await run.update(_begin_install)
         operation = run.operation
-        target_id = operation.target_node_id
-        for index, volume in enumerate(get_restore(operation).volumes):
-            step = InstallVolume(
-                Source=volume.copy or build_staging_name(run.id, index),
-                Volume=VolumeDefinition(Name=volume.name, Owner=volume.owner, Labels=volume.labels),
-                Sequence=operation.sequence,
-                KeptName=build_kept_name(operation, volume.name, target_id),
-            )
-            if kept_name := (await run.step(target_id, step, KeptCopy)).Name:
-                node_name = get_node_name(run.view(), target_id)
-                await run.add_note(describe_kept_copy(node_name, volume.name, kept_name))
+        for index in range(len(get_restore(operation).volumes)):
+            try:
+                await _install(run, index)
+            except StepFailed as error:
+                fallback, installed = get_restore(operation).fallback, operation.volumes[:index]
+                names = [name for name in installed if fallback and name in fallback.volumes]
+                if not (names and operation.is_irreversible):
+                    raise
+                # The tasks must not start on a mix of old and new data.
+                await run.update(partial(roll_back, names=names, cause=error.message))
+                await self.finish(run)
+                return
 
     def on_switch(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Bind the claims to the restored volumes, unless the lost node has come back."""
         check_source_lost(tx, operation)
+        if operation.rollback_cause:
+            revive_replicas(tx, operation)
+            node_name = get_node_name(tx, operation.target_node_id)
+            volumes = get_restore(operation).volumes
+            stale = {describe_kept_copy(node_name, volume.name, volume.copy) for volume in volumes}
+            return replace(operation, notes=[note for note in operation.notes if note not in stale])
+        record_points(tx, operation)
         return settle_claims(tx, operation)
+
+    def on_failed_start(
+        self, tx: Transaction, operation: VolumeOperation, cause: str
+    ) -> VolumeOperation:
+        """Go back to the old data, if the services have worked on it."""
+        return settle_failed_start(tx, operation, cause)
 
     def describe_result(self, view: View, operation: VolumeOperation) -> str:
         """Name the volumes and their home."""
         node_name = get_node_name(view, operation.target_node_id)
+        if operation.rollback_cause:
+            return f"the old data is back on {node_name}"
         if not operation.volumes:
             return f"the services are now on {node_name}, without their data"
         verb = "is" if len(operation.volumes) == 1 else "are"
@@ -72,6 +104,32 @@ class RestoreDriver(Driver):
         for claim_id in () if operation.is_irreversible else get_restore(operation).new_claim_ids:
             if claim_id in tx.claims:
                 tx.claims.remove(claim_id)
+
+
+async def _retire_old_data(run: OperationRun) -> None:
+    """Make the copies that a rollback to another node installs, if the cleanups have not."""
+    operation = run.operation
+    if operation.rollback_cause and operation.source_node_id != operation.target_node_id:
+        for volume in get_restore(operation).volumes:
+            # With the sequence of the way forward, a late step cannot undo the install.
+            step = RetireVolume(
+                Name=volume.name, Sequence=operation.sequence - 1, KeptName=volume.copy
+            )
+            await run.step(operation.target_node_id, step, KeptCopy)
+
+
+async def _install(run: OperationRun, index: int) -> None:
+    operation = run.operation
+    target_id, volume = operation.target_node_id, get_restore(operation).volumes[index]
+    step = InstallVolume(
+        Source=volume.copy or build_staging_name(run.id, index),
+        Volume=VolumeDefinition(Name=volume.name, Owner=volume.owner, Labels=volume.labels),
+        Sequence=operation.sequence,
+        KeptName=build_kept_name(operation, volume.name, target_id),
+    )
+    if kept_name := (await run.step(target_id, step, KeptCopy)).Name:
+        node_name = get_node_name(run.view(), target_id)
+        await run.add_note(describe_kept_copy(node_name, volume.name, kept_name))
 
 
 async def _check_installs(run: OperationRun, *, is_final: bool) -> None:

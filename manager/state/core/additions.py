@@ -18,6 +18,7 @@ from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
+from manager.state.objects.restore import Restore
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import JobRun, Service
@@ -96,11 +97,18 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "replaced_task_id": 4,
     },
     VolumeBackup: {"former_scope_id": 5},
-    VolumeOperation: {"former_scope_id": 5, "drains": 5, "other_backups": 5, "is_stalled": 5},
+    VolumeOperation: {
+        "former_scope_id": 5,
+        "drains": 5,
+        "other_backups": 5,
+        "rollback_cause": 5,
+        "is_stalled": 5,
+    },
     BackupParameters: {"is_live": 5},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},
-    Claim: {"source": 4, "reserved": 4},
+    Restore: {"fallback": 5, "skips_rollback": 5},
+    Claim: {"source": 4, "reserved": 4, "restores": 5},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }
 """The schema version that added each field, by Struct (stored objects and nested Structs)."""

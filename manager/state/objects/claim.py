@@ -8,6 +8,7 @@ from hashlib import sha256
 from msgspec import field
 
 from manager.state.objects.meta import StoredObject
+from manager.state.objects.restore import RestorePoint
 
 
 def claim_id(service_name: str, slot: int) -> str:
@@ -30,6 +31,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
                `service_name` is the first service to mount it, and `slot` is 0 unless the volume
                is anonymous.
     reserved:  the volumes of an assigned task that no container has mounted yet.
+    restores:  the last restore of each volume, which a recovery must not undo.
 
     A claim with a source but no node is a tombstone: it records that the claim was released, so
     that older copies of the data are not adopted again.
@@ -43,6 +45,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     owner: str = ""
     source: str = ""
     reserved: list[str] = field(default_factory=list)
+    restores: dict[str, RestorePoint] = field(default_factory=dict)
 
     @property
     def sources(self) -> list[str]:

@@ -21,6 +21,34 @@ class DumpLoad(Struct, frozen=True, kw_only=True):
     task_id: str = ""
 
 
+class RestorePoint(Struct, frozen=True, kw_only=True):
+    """The last restore of a volume. Earlier backups and copies hold data that the user has left.
+
+    copies_ns, backups_ns:  the times up to which kept copies and snapshots are outdated.
+    outdated_id:            the volume's last good snapshot at that time.
+    snapshot, repository:   the source of the data, unless that was a kept copy, or nothing.
+    """
+
+    copies_ns: int = 0
+    backups_ns: int = 0
+    outdated_id: str = ""
+    snapshot: Snapshot | None = None
+    repository: str = ""
+
+
+class Fallback(Struct, frozen=True, kw_only=True):
+    """The state before a restore's switch, to which a rollback returns.
+
+    volumes:       the restored volumes that had data on the source node; none in a rollback.
+    broken_slots:  the replicas that failed on that data too.
+    points:        the volumes' restore points.
+    """
+
+    volumes: list[str] = field(default_factory=list)
+    broken_slots: list[str] = field(default_factory=list)
+    points: dict[str, RestorePoint] = field(default_factory=dict)
+
+
 class RestoredVolume(Struct, frozen=True, kw_only=True):
     """A volume and the source of its data: a snapshot in a repository, or a kept copy.
 
@@ -48,6 +76,8 @@ class Restore(Struct, frozen=True, kw_only=True):
     recovered_node:  the name of the source node, if it is recovered, or was down at the start.
     is_source_lost:  the restore relies on the loss of its source node, and fails if that returns.
     is_installing:   the target node may have installed some of the volumes.
+    fallback:        set when the tasks stop; None if the old data is lost.
+    skips_rollback:  the user wants the restored data even if the services fail on it.
     """
 
     volumes: list[RestoredVolume] = field(default_factory=list)
@@ -56,3 +86,5 @@ class Restore(Struct, frozen=True, kw_only=True):
     recovered_node: str = ""
     is_source_lost: bool = False
     is_installing: bool = False
+    fallback: Fallback | None = None
+    skips_rollback: bool = False

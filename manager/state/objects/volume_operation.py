@@ -69,6 +69,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     repository:      the name of the secret of the repository that it uses, if any.
     backup:          the parameters of a backup's first volume; `other_backups` has the rest.
     reads_all_data:  a check reads all of the repository's data, not only the next part.
+    rollback_cause:  why it returns to the old data; "" while it goes forward.
     drains:          by node id, the drains that wait for this move.
     """
 
@@ -96,6 +97,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     other_backups: list[BackupParameters] = field(default_factory=list)
     reads_all_data: bool = False
     restore: Restore | None = None
+    rollback_cause: str = ""
     drains: dict[str, DrainRequest] = field(default_factory=dict)
 
     @property

@@ -36,7 +36,10 @@ def compute_state_digest(view: View) -> str:
         {service.id: _get_version(service) for service in view.services.scan()},
         {item.id: item.spec.Name for rows in (view.secrets, view.configs) for item in rows.scan()},
         {network.id: "" for network in view.networks.scan()},
-        {claim.id: (claim.node_id, claim.volumes) for claim in view.claims.scan()},
+        {
+            claim.id: (claim.node_id, claim.volumes, *claim.restores.values())
+            for claim in view.claims.scan()
+        },
         {image.id: image.platforms for image in view.local_images.scan()},
         {settings.id: settings.meta.version_index for settings in view.access_settings.scan()},
         {user.id: user.meta.version_index for user in view.users.scan()},

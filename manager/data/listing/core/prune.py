@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
-from manager.data.core.copies import CopyKind
+from collections.abc import Iterator
+
+from manager.data.core.copies import CopyKind, get_operation_prefix, may_have_own_writes
 from manager.data.listing.core.rows import Answers, VolumeGroup, group_volumes
+from manager.data.operations.core.tasks import is_stable
+from manager.orchestrator.claims.core.consumers import (
+    get_service_consumer,
+    list_claim_services,
+    list_consumer_claims,
+    list_slots,
+    uses_claim,
+)
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.query import View
+from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, ListedCopy, PrunedCopy
+from skep.api.types.volume_operations import VolumeOperationPhase
 from skep.process.printable import sanitize_line
 from skep.process.times import from_api_time
 
@@ -36,7 +48,7 @@ def plan_prune(
     if unknown := sorted(names - known):
         raise NotFound(f"volume {sanitize_line(unknown[0])} not found: see `skep volume ls`")
     verdicts = (
-        _judge(view, answers, group, copy, request)
+        _judge(view, answers, group, copy, request, now_ns)
         for group in groups
         for copy in sorted(group.copies, key=lambda copy: (copy.Node, copy.Name))
         if copy.IsKept
@@ -52,10 +64,15 @@ def _is_old_enough(copy: ListedCopy, age_ns: int, now_ns: int) -> bool:
 
 
 def _judge(
-    view: View, answers: Answers, group: VolumeGroup, copy: ListedCopy, request: CopyPruneRequest
+    view: View,
+    answers: Answers,
+    group: VolumeGroup,
+    copy: ListedCopy,
+    request: CopyPruneRequest,
+    now_ns: int,
 ) -> PrunedCopy:
-    reason = _find_need(view, answers, group)
-    if not reason and CopyKind.LOST.matches(copy.Name) and copy.Name not in request.Volumes:
+    reason = _find_need(view, answers, group) or _explain_unproven(view, group, copy, now_ns)
+    if not reason and may_have_own_writes(copy.Name) and copy.Name not in request.Volumes:
         reason = f"it may have writes that the restored {group.name} lacks"
         reason += "" if request.Force else "; name this copy to delete it"
     return PrunedCopy(
@@ -80,3 +97,29 @@ def _find_need(view: View, answers: Answers, group: VolumeGroup) -> str:
         verb = "does not have the volume" if group.claim.node_id in answers else "does not answer"
         absence = f"its home {get_hostname(view, group.claim)} {verb}"
     return f"it may be the last data of {group.name}: {absence}"
+
+
+def _explain_unproven(view: View, group: VolumeGroup, copy: ListedCopy, now_ns: int) -> str:
+    """Return why the data that has replaced a copy is not known to work; "" if it is."""
+    if CopyKind.UNUSED.matches(copy.Name) or CopyKind.FAILED.matches(copy.Name):
+        return ""
+    view, risk = view.unfiltered, f"it may be the last data of {group.name} that works"
+    verdicts = [*_iter_health(view, group.claim, now_ns)] if group.claim else []
+    if verdicts:
+        return "" if all(verdicts) else f"{risk}: a service of the volume has no healthy task"
+    prefix = get_operation_prefix(copy.Name)
+    for operation in view.volume_operations.by(volume=group.name):
+        if operation.id.startswith(prefix) and operation.phase is VolumeOperationPhase.FAILED:
+            return f"{risk}: the {operation.kind} has failed"
+    return ""
+
+
+def _iter_health(view: View, claim: Claim, now_ns: int) -> Iterator[bool]:
+    """Yield for each replicated service of a claim whether it has a healthy task on the data."""
+    for service in list_claim_services(view, claim):
+        is_replicated = service.spec.Mode.Replicated is not None and not service.is_removed
+        consumer = get_service_consumer(view, service) if is_replicated else None
+        slots = list_slots(view, consumer) if consumer else []
+        if any(claim in list_consumer_claims(view, slot) for slot in slots):
+            tasks = view.tasks.by(service=service.id)
+            yield any(is_stable(task, now_ns) and uses_claim(view, task, claim) for task in tasks)

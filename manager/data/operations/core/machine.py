@@ -1,5 +1,7 @@
 """The state machine of a volume operation. Each function is one transition, in a transaction.
 
+        ┌─────────── roll back, once ────────────┐
+        ▼                                        │
     preparing ──► stopping ──► finishing ──► starting ──► completed
         │            │             │             │
         └────────────┴─────────────┴─────────────┴──────► failed
@@ -7,6 +9,9 @@
 While it is *preparing*, the tasks run. While it is *stopping* and *finishing*, its claims are held:
 the scheduler assigns no task that mounts their data. `switch_claims` is the commit point. After a
 failure before it, the tasks start again where they were; after it, the data stays on the target.
+
+A restore whose tasks fail on the new data *rolls back*: with `rollback_cause` set and its nodes
+swapped, it takes the same phases again to install the old data, and then fails.
 """
 
 from __future__ import annotations
@@ -92,6 +97,21 @@ def switch_claims(tx: Transaction, operation: VolumeOperation) -> VolumeOperatio
     return replace(operation, phase=Phase.STARTING, cleanups=[*dict.fromkeys(cleanups)])
 
 
+def begin_rollback(operation: VolumeOperation, cause: str) -> VolumeOperation:
+    """Turn an operation towards its source node. If its tasks are stopped, they stay so."""
+    is_held = operation.holds_claims
+    return replace(
+        operation,
+        phase=operation.phase if is_held else Phase.PREPARING,
+        is_irreversible=is_held,
+        source_node_id=operation.target_node_id,
+        target_node_id=operation.source_node_id,
+        sequence=operation.sequence + 1,  # outdates the late steps of the way forward
+        rollback_cause=cause,
+        message=f"{cause}; going back to the old data",
+    )
+
+
 def end_operation(
     tx: Transaction, operation: VolumeOperation, phase: Phase, message: str
 ) -> VolumeOperation:
@@ -124,10 +144,18 @@ def build_kept_name(
 
     is_undo:  the operation has ended, so the target's copy is the one that it has installed.
     """
-    if node_id == operation.target_node_id:
+    if operation.rollback_cause:
+        kind = CopyKind.FAILED if node_id == operation.source_node_id else CopyKind.REPLACED
+    elif node_id == operation.target_node_id:
         kind = CopyKind.UNUSED if is_undo else CopyKind.REPLACED
     elif operation.restore is None:
         kind = CopyKind.MOVED
     else:
         kind = CopyKind.LOST if operation.restore.recovered_node else CopyKind.REPLACED
     return f"{volume[:_MAX_KEPT_PREFIX_LENGTH]}.{kind}-{operation.id[:8]}"
+
+
+def advise_return(operation: VolumeOperation, volume: str) -> str:
+    """Return the command that undoes an operation's switch."""
+    copy = build_kept_name(operation, volume, operation.source_node_id)
+    return f"`skep volume restore {volume} --from-copy {copy} --replace` goes back to the old data"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from msgspec import Struct
@@ -65,14 +66,40 @@ def explain_delayed_stop(state: State, operation: VolumeOperation) -> str:
     return ""
 
 
-def assess_start(state: State, operation: VolumeOperation, now_ns: int) -> StartProgress:
-    """Return whether each replica that mounts the data runs again, and is healthy."""
+def group_replicas(tasks: Iterable[Task]) -> dict[str, list[Task]]:
+    """Return the tasks of each replica that should run, by the name of its slot."""
     slots: dict[str, list[Task]] = {}
-    for task in list_tasks(state, operation):
+    for task in tasks:
         is_replica = task.one_off is None and task.job_iteration is None
         if is_replica and task.desired_state < TaskState.REMOVE:
             slots.setdefault(task.slot_name, []).append(task)
-    waits = [_assess_slot(name, tasks, operation, now_ns) for name, tasks in sorted(slots.items())]
+    return slots
+
+
+def is_stable(task: Task, now_ns: int) -> bool:
+    """Return whether a task is healthy, and has not only just started."""
+    return is_target(task) and now_ns - task.running_ns >= STABLE_NS
+
+
+def list_broken_slots(state: State, operation: VolumeOperation, now_ns: int) -> list[str]:
+    """Return the replicas that are known not to work. One that merely starts is not among them."""
+    return [
+        name
+        for name, tasks in group_replicas(list_tasks(state, operation)).items()
+        if not any(is_stable(task, now_ns) for task in tasks)
+        and (is_finished(tasks[-1], now_ns) or any(task.status.Err for task in tasks[-2:]))
+    ]
+
+
+def assess_start(
+    state: State, operation: VolumeOperation, now_ns: int, ignored_slots: Collection[str] = ()
+) -> StartProgress:
+    """Return whether each replica that mounts the data runs again, and is healthy."""
+    waits = [
+        _assess_slot(name, tasks, operation, now_ns)
+        for name, tasks in sorted(group_replicas(list_tasks(state, operation)).items())
+        if name not in ignored_slots
+    ]
     worst = max(
         waits, key=lambda wait: (wait.has_failed, bool(wait.reason)), default=StartProgress()
     )
@@ -113,7 +140,7 @@ def _assess_slot(
         and task.meta.created_ns >= operation.stopped_ns
         and task.status.State in (TaskState.FAILED, TaskState.REJECTED)
     ]
-    if any(is_target(task) and now_ns - task.running_ns >= STABLE_NS for task in tasks):
+    if any(is_stable(task, now_ns) for task in tasks):
         return StartProgress()
     if is_finished(last, now_ns) and last not in failed and last.ended_ns < operation.stopped_ns:
         return StartProgress()

@@ -85,8 +85,7 @@ def _is_next(upkeep: VolumeOperation, users: list[VolumeOperation], begun: Conta
 
 def _is_plain_copy(operation: VolumeOperation) -> bool:
     """Return whether an operation is a backup that waits for no command and no task."""
-    backup = operation.backup
-    has_commands = backup is not None and bool(backup.dump or backup.before or backup.after)
+    has_commands = any(backup.has_commands for backup in operation.backups.values())
     return operation.kind in _WRITING_KINDS and not (has_commands or operation.claim_ids)
 
 
