@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
-from agent.data import commands, staging
+from agent.data import commands, staging, trials
 from agent.data.cluster import steps as cluster
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
@@ -33,6 +33,8 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.ListSnapshots: repository.list_snapshots,
     steps.FetchSnapshot: fetch.fetch_snapshot,
     steps.ForgetSnapshots: repository.forget_snapshots,
+    steps.MeasureMemory: trials.measure_memory,
+    steps.ExamineTask: trials.examine_task,
     steps.CheckRepository: repository.check_repository,
 }
 

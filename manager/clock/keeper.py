@@ -46,6 +46,7 @@ CALENDAR_LOOPS: Final = frozenset(
         "orphans",
         "secret versions",
         "signing keys",
+        "trial schedules",
     }
 )
 """The loops that start, expire or delete things by the date. They need a trusted time."""

@@ -8,6 +8,7 @@
     cluster/      the whole cluster in a repository, and its state after a restore
     repositories/ the restic repositories that secrets describe
     restores/     `skep volume backups` and `restore`, and `skep node recover`
+    trials/       `skep volume trial`, and the schedule of trial restores
     core/         finds a volume's node, its kept copies, and the volumes that must stay with it
     drivers.py    the driver of each kind of operation
 

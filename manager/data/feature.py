@@ -16,6 +16,7 @@ from manager.data.moves import routes as moves
 from manager.data.operations import routes as operations
 from manager.data.operations.loop import OperationLoop
 from manager.data.restores import routes as restores
+from manager.data.trials import routes as trials
 from manager.feature import FeatureEnv, ManagerFeature
 from manager.images.tracker import ImageTracker
 from manager.loops.term import Term
@@ -47,6 +48,7 @@ FEATURE: Final = ManagerFeature(
         moves.router,
         operations.router,
         restores.router,
+        trials.router,
         listing.router,
     ),
     start_term=_start_term,

@@ -830,6 +830,17 @@ STOPPED_VOLUME_SETS: Final = _corrected_in_0_5(
     "stops for each volume's backup, and for each volume's restore",
     "stops once for the backup of all, and `skep volume restore --replace` takes all",
 )
+TRIAL_RESTORES: Final = BehaviorChange(
+    "a volume with scheduled backups",
+    "gets trial restores only with the label `skep.backup.trial`",
+    "gets one after its first backup and each week; `skep volume ls` has the column `PROVEN`",
+    level=CompatibilityLevel.V0_5,
+)
+SHRUNKEN_BACKUPS: Final = _corrected_in_0_5(
+    "a backup with less than a quarter of the size of the one before",
+    "counts like any other",
+    "gets a warning, and displaces no earlier snapshot",
+)
 WRONG_LEADER_CLOCKS: Final = _corrected_in_0_5(
     "a leader whose clock has jumped by over five minutes, or is that far from most nodes'",
     "uses its time at once, with a warning in `skep status`",

@@ -157,6 +157,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("volume prune", "skep.client.commands.volumes.listing:PRUNE", "delete the copies that moves and restores have kept"),
         Entry("volume move", "skep.client.commands.volumes.move:MOVE", "move volumes and their services to another node"),
         Entry("volume backup", "skep.client.commands.volumes.backup:BACKUP", "back up volumes now"),
+        Entry("volume trial", "skep.client.commands.volumes.backup:TRIAL", "prove a backup: restore it aside, and run its service on it"),
         Entry("volume check", "skep.client.commands.volumes.backup:CHECK", "check backup repositories, and read their data back"),
         Entry("volume backups", "skep.client.commands.volumes.restore:BACKUPS", "list the snapshots of volumes"),
         Entry("volume restore", "skep.client.commands.volumes.restore:RESTORE", "bring a volume back from a snapshot or a kept copy"),

@@ -61,6 +61,7 @@ STORED_TIMES: Final[Mapping[type[Struct], Mapping[str, TimeKind]]] = {
     backup.BackupFailure: _list("time_ns"),
     backup.BackupRepository: _list("opened_ns"),
     backup.GoodBackup: _list("time_ns"),
+    backup.TrialRecord: _list("proven_ns"),
     backup.Upkeep: _list("succeeded_ns"),
     backup.VolumeBackup: _list("scheduled_ns"),
     certificate.IssuedCertificate: _list(

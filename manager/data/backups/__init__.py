@@ -4,6 +4,7 @@
     driver.py          the steps of a backup; upkeep.py has those of prunes and checks
     core/records.py    the stored results; core/schedule.py computes the next times from them
     loop.py            starts what is due (core/due.py); start.py does so on request
+    core/shrinkage.py  recognizes a backup that has lost most of its data
     core/retention.py  the snapshots that expire; core/upkeep.py limits them to this cluster's
 
 Invariants:

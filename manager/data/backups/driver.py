@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from manager.data.backups.core.plan import find_command_container
 from manager.data.backups.core.records import record_failure, record_success
+from manager.data.backups.core.shrinkage import describe_shrinkage
 from manager.data.operations.driver import Driver, OperationRun
 from manager.data.repositories.core.access import Repository, load_repository
 from manager.data.repositories.core.records import get_writer_id
@@ -110,7 +111,10 @@ def _record_snapshots(
         notes += [f"the backup of {volume} is empty"] if result.is_empty else []
     for volume, parameters in operation.backups.items() if operation.is_backed_up else ():
         assert parameters.result is not None
-        record_success(tx, volume, operation.owner, parameters.result)
+        record = record_success(
+            tx, volume, operation.owner, parameters.result, accepts_size=operation.accepts_size
+        )
+        notes += [f"warning: {describe_shrinkage(record)}"] if record.last_full else []
     return replace(operation, notes=notes)
 
 

@@ -57,7 +57,11 @@ async def back_up_volumes(env: ClusterEnv, request: BackupRequest) -> list[Volum
                 for member in members
                 for warning in list_live_copy_warnings(tx, member.settings, member.location)
             ]
-            backup = replace(build_backup(tx, members, new_object_id()), notes=notes)
+            backup = replace(
+                build_backup(tx, members, new_object_id()),
+                notes=notes,
+                accepts_size=request.AcceptSize,
+            )
             statuses.append(render_operation(tx, start_operation(tx, backup)))
         return statuses
 

@@ -31,10 +31,13 @@ class DataEnv(ClusterEnv):
     operation_loop: Callable[[], OperationLoop | None] = lambda: None
 
 
-def list_operations(env: DataEnv) -> list[VolumeOperationStatus]:
-    """Return the active and the recent operations, oldest first."""
+def list_operations(env: DataEnv, *, has_trials: bool = False) -> list[VolumeOperationStatus]:
+    """Return the active and the recent operations, oldest first.
+
+    has_trials:  include trials, whose kind clients before 0.5.0 cannot read.
+    """
     operations = sorted(env.store.view().volume_operations, key=lambda o: (o.sequence, o.id))
-    return [_render_with_progress(env, operation) for operation in operations]
+    return [_render_with_progress(env, o) for o in operations if has_trials or o.trial is None]
 
 
 def inspect_operation(env: DataEnv, ref: str) -> VolumeOperationStatus:
@@ -63,7 +66,7 @@ def render_operation(
         ID=operation.id,
         Kind=operation.kind,
         Phase=operation.phase,
-        Volumes=operation.volumes,
+        Volumes=operation.subjects,
         Services=sorted({task.service_name for task in tasks}),
         Repository=operation.repository,
         SourceNode=get_node_name(state, operation.source_node_id),
@@ -91,6 +94,7 @@ def _resolve(env: DataEnv, state: State, ref: str) -> VolumeOperation:
     # The view of a request that writes is not filtered.
     operations = [o for o in state.volume_operations if may_list(env.rights, o.owner)]
     matches = [o for o in operations if ref == o.id or (o.is_active and ref in o.volumes)]
+    matches = matches or [o for o in operations if o.is_active and ref in o.subjects]
     matches = matches or [operation for operation in operations if operation.id.startswith(ref)]
     name = sanitize_line(ref[:255])
     if not matches:

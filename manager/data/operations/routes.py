@@ -13,7 +13,7 @@ from manager.data.operations.queries import (
     inspect_operation,
     list_operations,
 )
-from manager.routing.dependencies import get_cluster_env
+from manager.routing.dependencies import Query, get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.types.volume_operations import VolumeOperationStatus
@@ -23,10 +23,15 @@ router = APIRouter()
 Data = Annotated[DataEnv, Depends(get_cluster_env)]
 
 
-@router.get("/cluster/volume-operations", openapi_extra=describe(list[VolumeOperationStatus]))
-async def get_operations(env: Data) -> JsonResponse:
-    """List the moves, backups and restores that are in progress, and the recent ones."""
-    return JsonResponse(list_operations(env))
+@router.get(
+    "/cluster/volume-operations",
+    openapi_extra=describe(
+        list[VolumeOperationStatus], query={"trials": (bool, "Also list trial restores.")}
+    ),
+)
+async def get_operations(env: Data, query: Query) -> JsonResponse:
+    """List the active and the recent moves, backups and restores."""
+    return JsonResponse(list_operations(env, has_trials=query.strict_boolean("trials")))
 
 
 @router.get("/cluster/volume-operations/{ref}", openapi_extra=describe(VolumeOperationStatus))

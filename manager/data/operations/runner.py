@@ -16,6 +16,7 @@ from manager.data.operations.core.pulls import create_pull_tasks, explain_pulls
 from manager.data.operations.core.tasks import (
     assess_start,
     explain_delayed_stop,
+    explain_trials,
     list_running_tasks,
 )
 from manager.data.operations.driver import Cancelled, Driver, OperationRun
@@ -36,6 +37,7 @@ HELD_RETRY_TIMEOUT_S: Final = 20.0
 """The same while the tasks are stopped: a failure starts them again."""
 _WAIT_TIMEOUT_S: Final = 3600.0
 _START_TIMEOUT_S: Final = 600.0
+_TRIAL_TIMEOUT_S: Final = 30.0
 _CLEANUP_TIMEOUT_S: Final = 10.0
 _CANCEL_POLL_S: Final = 0.2
 _BACKOFF: Final = Backoff(initial_s=0.25, max_s=5.0)
@@ -91,6 +93,8 @@ class Runner:
         if operation.claim_ids and operation.target_node_id and not operation.rollback_cause:
             await run.store.update(lambda tx: create_pull_tasks(tx, run.operation))
             await run.wait_while(lambda view: explain_pulls(view, run.operation), _WAIT_TIMEOUT_S)
+        with suppress(Conflict):  # the node itself refuses data for which it has no room
+            await run.wait_while(lambda view: explain_trials(view, operation), _TRIAL_TIMEOUT_S)
         await self._driver.prepare(run)
         await run.update(lambda tx, o: stop_tasks(tx, self._driver.on_stop(tx, o)))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -33,10 +34,15 @@ from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_steps import CreateStaging, StepDone, build_staging_name
 
+AdaptTask = Callable[[Task, VolumeOperation], Task]
+"""Changes the task of a load before it is stored."""
+
 _LOAD_TIMEOUT_S: Final = 48 * 3600.0
 
 
-async def load_dump(run: OperationRun, index: int, dump_index: int, owner: str) -> None:
+async def load_dump(
+    run: OperationRun, index: int, dump_index: int, owner: str, adapt: AdaptTask
+) -> None:
     """Start the task of the nth volume unless it exists, and wait until it has succeeded.
 
     The task also fills the other volumes of the same dump, which get its id. The loop of one-off
@@ -52,7 +58,7 @@ async def load_dump(run: OperationRun, index: int, dump_index: int, owner: str) 
             step = CreateStaging(OperationID=run.id, Index=n, Owner=owner, Folders=folders)
             await run.step(run.operation.target_node_id, step, StepDone)
         load = replace(load, task_id=new_object_id())
-        await run.update(partial(_create_task, load, targets, dump_index))
+        await run.update(partial(_create_task, load, targets, dump_index, adapt))
     task_id = load.task_id
     await run.wait_while(lambda view: explain_load(view.tasks.get(task_id)), _LOAD_TIMEOUT_S)
     task = run.view().tasks.get(task_id)
@@ -85,6 +91,7 @@ def _create_task(
     load: DumpLoad,
     targets: dict[int, str],
     dump_index: int,
+    adapt: AdaptTask,
     tx: Transaction,
     operation: VolumeOperation,
 ) -> VolumeOperation:
@@ -97,7 +104,7 @@ def _create_task(
         dump_volume=build_staging_name(operation.id, dump_index),
         now_ns=tx.now_ns,
     )
-    tx.tasks.create(with_wire_version(tx, task))
+    tx.tasks.create(with_wire_version(tx, adapt(task, operation)))
     for index, target in targets.items():
         operation = update_volume(tx, operation, index, load=replace(load, target=target))
     return operation

@@ -12,7 +12,7 @@ from manager.data.restores.core.progress import (
     update_volume,
 )
 from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
-from manager.data.restores.load import load_dump
+from manager.data.restores.load import AdaptTask, load_dump
 from manager.state.objects.owners import get_owner
 from skep.api.types.volume_steps import (
     FetchSnapshot,
@@ -20,7 +20,7 @@ from skep.api.types.volume_steps import (
 )
 
 
-async def stage_volumes(run: OperationRun) -> None:
+async def stage_volumes(run: OperationRun, adapt: AdaptTask = lambda task, _: task) -> None:
     """Fill the staging volumes that an earlier leader has not filled.
 
     The nth volume is prepared in the nth staging volume. Those of the dumps follow.
@@ -28,11 +28,11 @@ async def stage_volumes(run: OperationRun) -> None:
     for index, volume in enumerate(get_restore(run.operation).volumes):
         check_source_lost(run.view(), run.operation)
         if volume.snapshot is not None and not volume.is_staged:
-            await _stage(run, index)
+            await _stage(run, index, adapt)
             await run.update(partial(update_volume, index=index, is_staged=True))
 
 
-async def _stage(run: OperationRun, index: int) -> None:
+async def _stage(run: OperationRun, index: int, adapt: AdaptTask) -> None:
     volumes = get_restore(run.operation).volumes
     volume, dump_index = volumes[index], len(volumes) + index
     if volume.load is None:
@@ -42,7 +42,7 @@ async def _stage(run: OperationRun, index: int) -> None:
     owner = get_owner(run.view().services.get(volume.load.service_id))
     if not volume.load.task_id:
         await _fetch(run, index, dump_index, owner)
-    await load_dump(run, index, dump_index, owner)
+    await load_dump(run, index, dump_index, owner, adapt)
 
 
 async def _fetch(run: OperationRun, index: int, staging_index: int, owner: str) -> None:
@@ -56,6 +56,7 @@ async def _fetch(run: OperationRun, index: int, staging_index: int, owner: str) 
         Owner=owner,
         Repository=repository.access,
         Snapshot=volume.snapshot,
+        IsBackground=run.operation.trial is not None,
     )
     for warning in (await run.step(run.operation.target_node_id, step, StepDone)).Warnings:
         await run.add_note(f"{volume.name}: {warning}")

@@ -16,6 +16,7 @@ from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
 from manager.state.objects.owners import get_owner
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
@@ -25,6 +26,7 @@ from manager.state.queries.volume_ids import (
     list_volume_claims,
 )
 from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.behavior_changes import TRIAL_RESTORES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.backups import (
     COMMAND_LABELS,
@@ -41,10 +43,13 @@ from skep.api.labels.table.backups import (
     BACKUP_KEEP,
     BACKUP_LOAD,
     BACKUP_ON_DEPLOY,
+    BACKUP_QUERY,
     BACKUP_REPOSITORY,
     BACKUP_SCHEDULE,
     BACKUP_STOP,
     BACKUP_TIMEZONE,
+    BACKUP_TRIAL,
+    BACKUP_TRIAL_START,
     Retention,
 )
 from skep.api.labels.volume_use import get_volume_use
@@ -54,7 +59,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 _MAX_SLOTS: Final = 1000
-_SWARM_DEFAULTS: Final = (BACKUP_KEEP.name, BACKUP_TIMEZONE.name)
+_SWARM_DEFAULTS: Final = (BACKUP_KEEP.name, BACKUP_TIMEZONE.name, BACKUP_TRIAL.name)
 
 
 class LabelledMount(Struct, frozen=True, kw_only=True):
@@ -106,6 +111,9 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
     after: str = ""
     stops: bool = False
     is_on_deploy: bool = False
+    trial_schedule: CronSchedule | None = None
+    starts_in_trial: bool | None = None
+    query: str = ""
     service_name: str = ""
     slot: int = 0
     target: str = ""
@@ -313,10 +321,24 @@ def build_settings(
         after=BACKUP_AFTER.read(labels),
         stops=BACKUP_STOP.read(labels),
         is_on_deploy=BACKUP_ON_DEPLOY.read(labels),
+        trial_schedule=_find_trial_schedule(state, labels, mounts),
+        starts_in_trial=BACKUP_TRIAL_START.find(labels),
+        query=BACKUP_QUERY.read(labels),
         service_name=first.spec.Name if first else "",
         slot=first.slot if first else 0,
         target=first.target if first else "",
     )
+
+
+def _find_trial_schedule(
+    state: State, labels: Labels, mounts: Sequence[LabelledMount]
+) -> CronSchedule | None:
+    """Return a volume's own schedule of trials, or the default if Skep takes its backups."""
+    has_default = BACKUP_TRIAL.is_set(labels) or not is_change_disabled(state, TRIAL_RESTORES)
+    is_automatic = BACKUP_SCHEDULE.read(labels) or BACKUP_ON_DEPLOY.read(labels)
+    if BACKUP_TRIAL.is_set(merge_labels(mounts)) or (has_default and is_automatic):
+        return find_cron_schedule(BACKUP_TRIAL, labels)
+    return None
 
 
 def _find_repository(state: State, mounts: Sequence[LabelledMount]) -> str:

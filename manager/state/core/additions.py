@@ -96,10 +96,12 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
-    VolumeBackup: {"former_scope_id": 5},
+    VolumeBackup: {"last_full": 5, "trial": 5, "former_scope_id": 5},
     VolumeOperation: {
         "former_scope_id": 5,
         "drains": 5,
+        "accepts_size": 5,
+        "trial": 5,
         "other_backups": 5,
         "rollback_cause": 5,
         "is_stalled": 5,

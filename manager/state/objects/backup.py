@@ -53,12 +53,32 @@ class BackupFailure(Struct, frozen=True, kw_only=True):
     is_cancelled: bool = False
 
 
+class TrialRecord(Struct, frozen=True, kw_only=True):
+    """The results of a volume's trial restores. A success clears all but the first two fields.
+
+    proven_ns:        the end of the last successful trial; 0 if there was none.
+    is_files_only:    that trial has run neither a service nor a query.
+    failure:          why the snapshot `failed_snapshot_id` does not work.
+    obstacle:         why the later trials have had no verdict; the last one ran on `node_id`.
+    is_inconclusive:  one of these obstacles is unlikely to pass by itself.
+    """
+
+    proven_ns: int = 0
+    is_files_only: bool = False
+    failure: BackupFailure | None = None
+    failed_snapshot_id: str = ""
+    obstacle: BackupFailure | None = None
+    is_inconclusive: bool = False
+    node_id: str = ""
+
+
 class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     """The backups of a volume. The record exists once the volume is scheduled or backed up.
 
     schedule, zone:  the cron expression and its time zone; "" if there is no schedule.
     scheduled_ns:    since when the volume has this schedule.
     failure:         None once a backup has succeeded.
+    last_full:       the last backup before they shrank to a fraction, until a user accepts that.
     former_scope_id: the scope that keeps these backups, after `owner` has left it.
     """
 
@@ -70,6 +90,8 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     scheduled_ns: int = 0
     last_good: GoodBackup | None = None
     failure: BackupFailure | None = None
+    last_full: GoodBackup | None = None
+    trial: TrialRecord | None = None
 
 
 class Upkeep(Struct, frozen=True, kw_only=True):

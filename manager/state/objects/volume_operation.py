@@ -9,6 +9,7 @@ from msgspec import Struct, field
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.restore import Restore
+from manager.state.objects.trial import Trial
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import VolumeDefinition
@@ -70,6 +71,8 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     backup:          the parameters of a backup's first volume; `other_backups` has the rest.
     reads_all_data:  a check reads all of the repository's data, not only the next part.
     rollback_cause:  why it returns to the old data; "" while it goes forward.
+    accepts_size:    a backup counts as full, even if it has shrunk.
+    trial:           set in a trial, whose volumes are only in `restore`, since it holds none.
     drains:          by node id, the drains that wait for this move.
     """
 
@@ -99,6 +102,8 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     restore: Restore | None = None
     rollback_cause: str = ""
     drains: dict[str, DrainRequest] = field(default_factory=dict)
+    accepts_size: bool = False
+    trial: Trial | None = None
 
     @property
     def is_active(self) -> bool:
@@ -126,12 +131,20 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     @property
     def repositories(self) -> list[str]:
         """The secrets of the repositories that it uses."""
-        restored = [volume.repository for volume in self.restore.volumes] if self.restore else []
+        volumes = self.restore.volumes if self.restore else []
+        restored = [v.repository for v in volumes if not (self.trial and v.is_staged)]
         return [name for name in dict.fromkeys([self.repository, *restored]) if name]
+
+    @property
+    def subjects(self) -> list[str]:
+        """The volumes that it is about."""
+        if self.trial is None or self.restore is None:
+            return self.volumes
+        return [volume.name for volume in self.restore.volumes]
 
     @property
     def title(self) -> str:
         """A name for messages, such as `move of shop_rows`."""
         is_upkeep = self.kind in (VolumeOperationKind.CHECK, VolumeOperationKind.PRUNE)
-        subject = self.repository if is_upkeep else ", ".join(self.volumes)
+        subject = self.repository if is_upkeep else ", ".join(self.subjects)
         return f"{self.kind} of {subject}" if subject else self.kind.value

@@ -453,7 +453,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.volume_listing": {
         "ListedCopy": classify("Name Node NodeID KeptAt"),
-        "ListedVolume": classify("Name Stack Home Nodes Services LastBackup BackupProblem"),
+        "ListedVolume": classify("Name Stack Home Nodes Services LastBackup BackupProblem LastProven"),
         "PrunedCopy": classify("ID Volume", Reason=MESSAGE),
     },
     "skep.api.types.volumes": {

@@ -186,6 +186,7 @@ SKEP_OPERATIONS: Final = (
     Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER, level=TARGET, since=_CLAIMS),
 
     Operation("VolumeMove", "POST /cluster/volume-moves", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
+    Operation("VolumeTrial", "POST /cluster/volume-trials", "update", "claim", LEADER, level=FILTERED, since=MinRelease("0.5.0", "trial restores")),
     Operation("VolumeBackup", "POST /cluster/volume-backups", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
     Operation("RepositoryCheck", "POST /cluster/repositories/check", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
     Operation("RepositoryReset", "POST /cluster/repositories/reset", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),

@@ -13,6 +13,7 @@ from skep.api.labels.table.backups import (
     BACKUP_BEFORE,
     BACKUP_DUMP,
     BACKUP_LOAD,
+    BACKUP_QUERY,
     BACKUP_REPOSITORY,
     BACKUPS,
 )
@@ -20,7 +21,7 @@ from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 
-COMMAND_LABELS: Final = (BACKUP_DUMP, BACKUP_LOAD, BACKUP_BEFORE, BACKUP_AFTER)
+COMMAND_LABELS: Final = (BACKUP_DUMP, BACKUP_LOAD, BACKUP_BEFORE, BACKUP_AFTER, BACKUP_QUERY)
 
 
 def select_backup_labels(labels: Mapping[str, str]) -> dict[str, str]:

@@ -6,9 +6,16 @@ from msgspec import Struct, field
 
 
 class BackupRequest(Struct, frozen=True, kw_only=True):
-    """The volumes to back up."""
+    """The volumes to back up. With `AcceptSize`, a backup that has shrunk counts as full."""
 
     Volumes: list[str] = field(default_factory=list)
+    AcceptSize: bool = False
+
+
+class TrialRequest(Struct, frozen=True, kw_only=True):
+    """The volume whose last backup a trial restore is to prove."""
+
+    Volume: str = ""
 
 
 class CheckRequest(Struct, frozen=True, kw_only=True):

@@ -10,6 +10,9 @@ from msgspec import Struct, field
 from skep.api.types.objects import Uint
 from skep.api.types.tasks import TaskState
 
+TRIAL_LABEL: Final = "internal.skep.trial"
+"""Marks the task of a trial restore. The value lists `VOLUME=STAGING_VOLUME`, with commas."""
+
 ONE_OFF_LABEL: Final = "internal.skep.one-off"
 """The label that marks one-off tasks. Its value is the initial TTY size, `ROWS,COLUMNS`, or ""."""
 

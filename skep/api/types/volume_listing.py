@@ -39,6 +39,8 @@ class ListedVolume(Struct, frozen=True, kw_only=True):
     Nodes:          the nodes that have it. With a home, that is only the home, unless it is lost.
     Size:           the sum over `Nodes`; None if one of them has not given a size.
     LastBackup:     the time of the last good backup; "" if there is none.
+    LastProven:     the end of the last successful trial restore; "" if there is none.
+    IsFilesOnly:    that trial has run neither a service nor a query.
     BackupProblem:  the reason of its finding in `skep status`, such as `backup-late`.
     """
 
@@ -51,6 +53,8 @@ class ListedVolume(Struct, frozen=True, kw_only=True):
     Copies: list[ListedCopy] = field(default_factory=list)
     LastBackup: str = ""
     BackupProblem: str = ""
+    LastProven: str = ""
+    IsFilesOnly: bool = False
 
 
 class VolumeListing(Struct, frozen=True, kw_only=True):

@@ -25,6 +25,8 @@ class VolumeOperationKind(StrEnum):
     PRUNE = "prune"
     """Delete the snapshots that have expired."""
     CLUSTER_BACKUP = "cluster backup"
+    TRIAL = "trial"
+    """Restore a backup aside, and run its service on it."""
 
 
 class VolumeOperationPhase(StrEnum):

@@ -337,6 +337,31 @@ class CheckRepository(Struct, frozen=True, kw_only=True, tag=True):
     Parts: int = 1
 
 
+# Trial restores
+
+
+class MeasureMemory(Struct, frozen=True, tag=True):
+    """Measure the node's available memory. Result: a number of bytes."""
+
+
+class ExamineTask(Struct, frozen=True, kw_only=True, tag=True):
+    """Fail unless a task is healthy, and shell commands succeed in it. Result: `ExaminedTask`.
+
+    IsServer:  without a health check, the task must run for a while, and may need time to answer.
+    """
+
+    OperationID: str
+    ContainerID: str
+    IsServer: bool
+    Queries: list[str]
+
+
+class ExaminedTask(Struct, frozen=True, kw_only=True):
+    """Whether the task has a health check, which may be its image's."""
+
+    HasHealthCheck: bool
+
+
 # The cluster's own backups
 
 
@@ -403,6 +428,8 @@ VolumeStep: TypeAlias = (
     | FetchSnapshot
     | ForgetSnapshots
     | CheckRepository
+    | MeasureMemory
+    | ExamineTask
     | BackUpImage
     | StageState
     | BackUpState

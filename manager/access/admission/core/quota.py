@@ -35,6 +35,7 @@ from skep.api.go_text import parse_size
 from skep.api.labels.autoscale import get_policy
 from skep.api.types.access import AccessScope, Quota
 from skep.api.types.resources import NANO_CPUS_PER_CPU, Limit, ResourceObject, ResourceRequirements
+from skep.api.types.runs import TRIAL_LABEL
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 
@@ -80,7 +81,9 @@ def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaU
     """Return the quota usage of a scope's services and their one-off tasks."""
     services = [service for stack in scope.stacks for service in state.services.by(owner=stack)]
     usages = [_measure_service(state, scope, s, state.rollouts.get(s.id)) for s in services]
-    one_offs = (task for service in services for task in state.tasks.by(one_off=service.id))
+    tasks = (task for service in services for task in state.tasks.by(one_off=service.id))
+    # A trial restore must not take the room of a deploy.
+    one_offs = (task for task in tasks if TRIAL_LABEL not in task.service_labels)
     return _add([*usages, *(_measure_task(task.spec) for task in one_offs if is_active(task))])
 
 

@@ -8,8 +8,10 @@ from itertools import count
 from msgspec.structs import replace
 
 from manager.data.backups.core.schedule import count_failure
+from manager.data.backups.core.shrinkage import find_last_full
 from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import BackupSettings
+from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import CLUSTER_STATE, GoodBackup, VolumeBackup, backup_record_id
 from manager.state.queries.scopes import find_stack_scope
@@ -21,9 +23,17 @@ from manager.state.queries.volume_ids import (
 )
 
 
-def record_success(tx: Transaction, volume: str, owner: str, backup: GoodBackup) -> None:
-    """Store a volume's last good backup."""
-    _store(tx, replace(_get_record(tx, volume, owner), last_good=backup, failure=None))
+def record_success(
+    tx: Transaction, volume: str, owner: str, backup: GoodBackup, *, accepts_size: bool = False
+) -> VolumeBackup:
+    """Store a volume's last good backup, and return its record."""
+    record = _get_record(tx, volume, owner)
+    if record.last_good and record.last_good.repository != backup.repository:
+        record = replace(record, trial=None)  # the new repository is yet to be proven
+    if volume != CLUSTER_STATE and tx.schema >= FIELDS[VolumeBackup]["last_full"]:
+        record = replace(record, last_full=None if accepts_size else find_last_full(record, backup))
+    _store(tx, record := replace(record, last_good=backup, failure=None))
+    return record
 
 
 def record_failure(

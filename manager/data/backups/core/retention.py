@@ -7,7 +7,9 @@ from datetime import datetime
 from typing import Final
 from zoneinfo import ZoneInfo
 
+from manager.services.core.backup_settings import BackupSettings
 from manager.state.core.leader_time import MAX_SKEW_NS
+from manager.state.objects.backup import VolumeBackup
 from skep.api.labels.table.backups import Retention
 from skep.api.types.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
@@ -39,6 +41,23 @@ def select_expired(
     )
     kept = {id_ for group in groups for id_ in _select_kept(group, retention, zone)}
     return [snapshot for snapshot in snapshots if snapshot.ID not in kept]
+
+
+def select_dispensable(
+    snapshots: Sequence[Snapshot], settings: BackupSettings, record: VolumeBackup | None
+) -> list[Snapshot]:
+    """Return a volume's expired snapshots, but none that only a doubtful backup displaces."""
+    if record and record.trial and record.trial.failure and settings.trial_schedule:
+        return []
+    full = record.last_full if record else None
+    times_ns = {snapshot.ID: from_api_time(snapshot.Time) for snapshot in snapshots}
+    full_ns = times_ns.get(full.snapshot_id, full.time_ns) if full else 0
+    groups = (
+        [snapshot for snapshot in snapshots if times_ns[snapshot.ID] <= full_ns],
+        [snapshot for snapshot in snapshots if times_ns[snapshot.ID] > full_ns],
+    )
+    expired = (s for g in groups for s in select_expired(g, settings.retention, settings.zone))
+    return [snapshot for snapshot in expired if not full or full.snapshot_id != snapshot.ID]
 
 
 def is_in_future(snapshot: Snapshot, now_ns: int) -> bool:

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.data.backups.core.retention import select_expired
+from manager.data.backups.core.retention import select_dispensable
 from manager.data.backups.core.schedule import count_failure
 from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
@@ -16,6 +16,7 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.volume_ids import find_backup_record
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import Snapshot
 
@@ -33,11 +34,15 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
         if writer_id and snapshot.WriterID == writer_id:
             groups[snapshot.Volume, snapshot.Owner].append(snapshot)
     last_ids = {r.last_good.snapshot_id for r in state.volume_backups.scan() if r.last_good}
+    restores = (o.restore for o in state.volume_operations.scan() if o.restore and o.is_active)
+    last_ids |= {v.snapshot.ID for restore in restores for v in restore.volumes if v.snapshot}
     return [
         snapshot.ID
         for volume, settings in list_backup_settings(state).items()
         if settings.repository == secret
-        for snapshot in select_expired(groups[volume], settings.retention, settings.zone)
+        for snapshot in select_dispensable(
+            groups[volume], settings, find_backup_record(state, *volume)
+        )
         if snapshot.ID not in last_ids  # it is not the newest if the clock was set back
     ]
 

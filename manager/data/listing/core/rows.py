@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from typing import Final, TypeAlias
 
 from manager.data.listing.core.users import ServicesByVolume, index_users
-from manager.data.status.core.problems import check_backup
+from manager.data.status.core.problems import list_backup_problems
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
 from manager.inventory.core.mounts import list_task_mounts
@@ -135,7 +135,8 @@ def _render_row(
     view: View, group: VolumeGroup, users: ServicesByVolume, now_ns: int
 ) -> ListedVolume:
     record = find_backup_record(view, group.name, group.owner)
-    backup, problem = record and record.last_good, record and check_backup(view, record, now_ns)
+    backup, trial = record and record.last_good, record and record.trial
+    problems = list_backup_problems(view, record, now_ns) if record else []
     sizes = [size for size in group.places.values() if size is not None]
     return ListedVolume(
         Name=group.name,
@@ -150,7 +151,9 @@ def _render_row(
         ),
         Copies=sorted(group.copies, key=lambda copy: (to_natural_key(copy.Node), copy.Name)),
         LastBackup=to_api_time(backup.time_ns) if backup else "",
-        BackupProblem=problem.Reason if problem else "",
+        BackupProblem=problems[0].Reason if problems else "",
+        LastProven=to_api_time(trial.proven_ns) if trial and trial.proven_ns else "",
+        IsFilesOnly=bool(trial and trial.is_files_only),
     )
 
 

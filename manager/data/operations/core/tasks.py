@@ -91,6 +91,16 @@ def list_broken_slots(state: State, operation: VolumeOperation, now_ns: int) -> 
     ]
 
 
+def explain_trials(state: State, operation: VolumeOperation) -> str:
+    """Return a reason to wait while a trial, which gives way, has data on the target node."""
+    others = () if operation.trial else state.unfiltered.volume_operations.scan()
+    has_trial = any(
+        other.trial and other.cleanups and other.target_node_id == operation.target_node_id
+        for other in others
+    )
+    return "waits for a trial restore to free the disk" if has_trial else ""
+
+
 def assess_start(
     state: State, operation: VolumeOperation, now_ns: int, ignored_slots: Collection[str] = ()
 ) -> StartProgress:

@@ -75,5 +75,7 @@ def _forget_backups(tx: Transaction, secret: str, kept_restic_id: str = "") -> l
         and not (kept_restic_id and backup.repository_id in ("", kept_restic_id))
     ]
     for record in records:
-        tx.volume_backups.update(replace(record, last_good=None, failure=None))
+        tx.volume_backups.update(
+            replace(record, last_good=None, failure=None, last_full=None, trial=None)
+        )
     return sorted(record.volume for record in records)

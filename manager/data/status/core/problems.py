@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from manager.data.backups.core.schedule import compute_backup_due_ns, compute_check_due_ns
+from manager.data.status.core.proofs import check_proof
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.core.cron_schedule import CronSchedule
 from manager.reporting.finding import FindingSubject, is_recent
@@ -36,13 +37,13 @@ _BACKUP_KINDS: Final = (VolumeOperationKind.BACKUP, VolumeOperationKind.CLUSTER_
 
 def list_problems(view: View, now_ns: int) -> list[Finding]:
     """Return the problems of the visible backups, repositories and operations."""
-    backups = (check_backup(view, record, now_ns) for record in view.volume_backups)
+    backups = [f for r in view.volume_backups for f in list_backup_problems(view, r, now_ns)]
     repositories = [
         f for record in view.backup_repositories for f in _check_repository(view, record, now_ns)
     ]
     operations = [_report_stuck(o) for o in view.volume_operations if is_stuck(o, now_ns)]
     operations += [_report_stalled(o) for o in view.volume_operations if _is_stalled_backup(o)]
-    return [*_check_pause(view), *filter(None, backups), *repositories, *operations]
+    return [*_check_pause(view), *backups, *repositories, *operations]
 
 
 def _check_pause(view: View) -> Iterator[Finding]:
@@ -55,6 +56,13 @@ def _check_pause(view: View) -> Iterator[Finding]:
 def get_subject(volume: str) -> FindingSubject:
     """Return the subject of the findings about a volume's backups, or about the cluster's."""
     return FindingSubject("cluster" if volume == CLUSTER_STATE else "volume", volume)
+
+
+def list_backup_problems(view: View, record: VolumeBackup, now_ns: int) -> list[Finding]:
+    """Return the problems of a volume's backups and of their trials, errors first."""
+    proofs = check_proof(view, record, get_subject(record.volume), now_ns)
+    findings = filter(None, [check_backup(view, record, now_ns), *proofs])
+    return sorted(findings, key=lambda finding: finding.Level is not Level.ERROR)
 
 
 def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | None:
@@ -100,7 +108,7 @@ def _compute_deadline_ns(view: View, record: VolumeBackup, due_ns: int) -> int:
     is_running = any(
         operation.is_active
         and operation.kind in _BACKUP_KINDS
-        and (operation.volumes or [CLUSTER_STATE]) == [record.volume]
+        and record.volume in (operation.volumes or [CLUSTER_STATE])
         and operation.meta.created_ns <= deadline_ns
         for operation in (operations.by(volume=record.volume) if record.volume else operations)
     )

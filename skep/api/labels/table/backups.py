@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Release, Topic
 from skep.api.labels.value_types import (
     BOOLEAN,
     MAX_COMMAND_LENGTH,
@@ -76,12 +76,14 @@ _IN_MOUNT: Final = Prerequisite(
 )
 
 
-def _define_command(name: str, help_text: str, *needs: Prerequisite) -> Label[str]:
+def _define_command(
+    name: str, help_text: str, *needs: Prerequisite, since: Release = "0.4.0"
+) -> Label[str]:
     return Label(
         name=name,
         type=SHELL_COMMAND,
         topic=BACKUPS,
-        since="0.4.0",
+        since=since,
         scopes=_DATA_SCOPES,
         access=Access.EXEC,
         needs=(*needs, _IN_MOUNT),
@@ -187,6 +189,37 @@ BACKUP_ON_DEPLOY: Final = Label(
     default="false",
     needs=(Prerequisite("a repository, and `skep stack deploy`"), _IN_MOUNT),
     help="Backs the volume up before a deploy runs a job or changes a service.",
+)
+BACKUP_TRIAL: Final = Label(
+    name="skep.backup.trial",
+    type=_CRON,
+    topic=BACKUPS,
+    since="0.5.0",
+    scopes=(*_DATA_SCOPES, LabelScope.SWARM),
+    access=Access.USER,
+    default="30 5 * * 0",
+    default_note="the swarm's, if it has one; off below the compatibility level 0.5.0",
+    needs=(_IN_MOUNT,),
+    may_be_empty=True,
+    help="When to prove the last backup by a trial restore. The first backup is tried at once.",
+)
+BACKUP_TRIAL_START: Final = Label(
+    name="skep.backup.trial-start",
+    type=BOOLEAN,
+    topic=BACKUPS,
+    since="0.5.0",
+    scopes=_DATA_SCOPES,
+    access=Access.USER,
+    default="true",
+    default_note="false for a service that needs other services, other data or the host, unless it "
+    "is a database",
+    needs=(_IN_MOUNT,),
+    help="Starts the service in a trial restore, without a network.",
+)
+BACKUP_QUERY: Final = _define_command(
+    "skep.backup.query",
+    "A command that must succeed on the restored data, in the task of a trial restore.",
+    since="0.5.0",
 )
 BACKUP_CHECK: Final = Label(
     name="skep.backup.check",

@@ -1,11 +1,17 @@
-"""`skep volume backup` and `skep volume check`."""
+"""`skep volume backup`, `trial` and `check`."""
 
 from __future__ import annotations
 
 import argparse
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.backups import BackupRequest, CheckRequest, ResetRequest, ResetResponse
+from skep.api.types.backups import (
+    BackupRequest,
+    CheckRequest,
+    ResetRequest,
+    ResetResponse,
+    TrialRequest,
+)
 from skep.api.types.volume_operations import VolumeOperationStatus
 from skep.client.command import Command
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations
@@ -16,13 +22,29 @@ from skep.client.output.terminal import print_lines
 
 def _add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("volumes", metavar="VOLUME", nargs="+", help="a name from `skep volume ls`")
+    parser.add_argument(
+        "--accept-size",
+        action="store_true",
+        help="confirm that the data has shrunk on purpose, so that the larger snapshots may expire",
+    )
     add_follow_flags(parser)
 
 
 def _back_up(args: argparse.Namespace) -> ExitCode:
-    api, request = connect(args), BackupRequest(Volumes=args.volumes)
+    api, request = connect(args), BackupRequest(Volumes=args.volumes, AcceptSize=args.accept_size)
     backups = api.post("/cluster/volume-backups", list[VolumeOperationStatus], body=request)
     return follow_operations(args, api, backups)
+
+
+def _add_trial_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="a name from `skep volume ls`")
+    add_follow_flags(parser)
+
+
+def _try_backup(args: argparse.Namespace) -> ExitCode:
+    api, request = connect(args), TrialRequest(Volume=args.volume)
+    trial = api.post("/cluster/volume-trials", VolumeOperationStatus, body=request)
+    return follow_operations(args, api, [trial])
 
 
 def _add_check_arguments(parser: argparse.ArgumentParser) -> None:
@@ -76,6 +98,14 @@ BACKUP = Command(
     examples=("skep volume backup shop_rows", "skep volume backup shop_rows shop_uploads --detach"),
     add_arguments=_add_backup_arguments,
     run=_back_up,
+)
+TRIAL = Command(
+    description="Prove a volume's last backup now. Skep restores its set aside, starts the service "
+    "on it without a network, waits for its health check, runs the command in the label "
+    "`skep.backup.query`, and removes it all. Production keeps running.",
+    examples=("skep volume trial shop_rows",),
+    add_arguments=_add_trial_arguments,
+    run=_try_backup,
 )
 CHECK = Command(
     description="Check backup repositories, and read a quarter of their data back, another one "

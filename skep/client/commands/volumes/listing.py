@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from skep.api.behavior_changes import TRIAL_RESTORES
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
 from skep.api.labels.value_types import parse_duration
 from skep.api.types.volume_listing import (
@@ -24,6 +25,7 @@ from skep.client.command import Command
 from skep.client.commands.image import describe_failures, format_names
 from skep.client.commands.monitoring.top_format import format_bytes
 from skep.client.connection.api_client import ApiClient, connect
+from skep.client.connection.node import is_change_disabled
 from skep.client.core.listing_rows import format_age
 from skep.client.filters import add_filter_flag, group_filters
 from skep.client.output.formats import add_format_flags, format_table, print_listing
@@ -47,11 +49,13 @@ def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _list(args: argparse.Namespace) -> None:
     query = {"filters": json.dumps(group_filters(args.filter))}
-    listing = connect(args).get(
-        "/cluster/volumes", VolumeListing, query=query, timeout_s=_LIST_TIMEOUT_S
-    )
+    api = connect(args)
+    listing = api.get("/cluster/volumes", VolumeListing, query=query, timeout_s=_LIST_TIMEOUT_S)
     args.format = "json" if args.json else args.format
-    print_listing(args, listing.Items, _HEADINGS, _format_row)
+    if any(v.LastProven for v in listing.Items) or not is_change_disabled(api, TRIAL_RESTORES):
+        print_listing(args, listing.Items, (*_HEADINGS, "PROVEN"), _format_row_with_proof)
+    else:
+        print_listing(args, listing.Items, _HEADINGS, _format_row)
     if listing.Failures:
         reasons = describe_failures(listing.Failures)
         print_warning(f"the list has no sizes, and only the last known volumes, of {reasons}")
@@ -74,6 +78,11 @@ def _format_row(volume: ListedVolume) -> tuple[str, ...]:
         copies,
         backup,
     )
+
+
+def _format_row_with_proof(volume: ListedVolume) -> tuple[str, ...]:
+    proven = format_age(volume.LastProven, time.time_ns()) if volume.LastProven else "never"
+    return *_format_row(volume), proven + " (files only)" * volume.IsFilesOnly
 
 
 def _format_copy(copy: ListedCopy) -> str:
@@ -167,7 +176,8 @@ def _format_outcome(pruned: PrunedCopy) -> tuple[str, ...]:
 
 LS = Command(
     description="List the named volumes of all nodes: their size, the services that mount them, "
-    "their home node, the copies that are left elsewhere, and the last good backup.\n\n"
+    "their home node, the copies that are left elsewhere, the last good backup, and when a "
+    "trial restore has last proven one.\n\n"
     "A volume has no size while its node does not answer, or still measures it.",
     examples=(
         "skep volume ls",

@@ -85,7 +85,9 @@ def _format_bytes(status: VolumeOperationStatus) -> str:
 
 
 def _list(args: argparse.Namespace) -> None:
-    operations = connect(args).get("/cluster/volume-operations", list[VolumeOperationStatus])
+    operations = connect(args).get(
+        "/cluster/volume-operations", list[VolumeOperationStatus], query={"trials": "true"}
+    )
     print_listing(args, operations, _HEADINGS, _format_row)
 
 
@@ -121,7 +123,7 @@ def _cancel(args: argparse.Namespace) -> ExitCode:
 
 
 OPERATIONS = Command(
-    description="List the moves, backups and restores that are in progress, and the recent ones.",
+    description="List the active and the recent moves, backups, restores and trials.",
     examples=("skep volume operations",),
     add_arguments=partial(add_format_flags, quiet_help="print only the operations' ids"),
     run=_list,

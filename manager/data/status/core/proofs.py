@@ -1,0 +1,49 @@
+"""Find the backups that have failed their trial restore, are not proven, or have shrunk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from manager.data.backups.core.shrinkage import describe_shrinkage
+from manager.reporting.finding import FindingSubject, is_recent
+from manager.services.core.backup_settings import find_backup_settings
+from manager.state.core.query import View
+from manager.state.objects.backup import BackupFailure, TrialRecord, VolumeBackup
+from skep.api.access.redaction import hide_in_text
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+
+_REPORTED_INTERRUPTIONS: Final = 3
+
+
+def check_proof(
+    view: View, record: VolumeBackup, subject: FindingSubject, now_ns: int
+) -> Iterator[Finding]:
+    """Yield the doubts about a volume's good backups. Without a schedule, they last for a day."""
+    name, trial, last = record.volume, record.trial, record.last_good
+    if last is None or record.former_scope_id:
+        return
+
+    def is_current(failure: BackupFailure) -> bool:
+        return is_recent(failure.time_ns, now_ns) or bool(
+            find_backup_settings(view, name, record.owner).trial_schedule
+        )
+
+    retry = f"skep volume trial {name}"
+    if trial and trial.failure and is_current(trial.failure):
+        message = f"the trial restore of its snapshot {trial.failed_snapshot_id[:8]} has failed: "
+        message += hide_in_text(trial.failure.message)
+        yield subject.report(Level.ERROR, "trial-failed", message, retry)
+    elif trial and trial.obstacle and _is_lasting(trial) and is_current(trial.obstacle):
+        message = f"its backup could not be proven: {hide_in_text(trial.obstacle.message)}"
+        yield subject.report(Level.WARNING, "backup-unproven", message, retry)
+    is_relevant = record.schedule or is_recent(last.time_ns, now_ns)
+    if record.last_full and is_relevant and not last.is_empty:  # `backup-empty` reports that
+        command = f"skep volume backups {name}"
+        yield subject.report(Level.WARNING, "backup-shrunk", describe_shrinkage(record), command)
+
+
+def _is_lasting(trial: TrialRecord) -> bool:
+    count = trial.obstacle.count if trial.obstacle else 0
+    return trial.is_inconclusive or count >= _REPORTED_INTERRUPTIONS

@@ -1,0 +1,1 @@
+"""Plan and judge trial restores, without I/O."""
