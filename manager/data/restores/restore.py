@@ -1,4 +1,4 @@
-"""Start the restore of one volume."""
+"""Start the restore of a volume and its set."""
 
 from __future__ import annotations
 

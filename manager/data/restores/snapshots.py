@@ -17,6 +17,7 @@ from manager.data.repositories.core.access import (
 from manager.data.repositories.core.nodes import choose_repository_node
 from manager.data.restores.core.snapshots import (
     StoredSnapshot,
+    link_sets,
     mark_origins,
     render_snapshot,
     select_permitted,
@@ -63,7 +64,7 @@ async def read_snapshots(
     Errors:  Conflict, with the reason why the repository cannot be read.
     """
     view = env.store.view().unfiltered
-    step = ListSnapshots(Repository=repository.access, Volume=volume)
+    step = ListSnapshots(Repository=repository.access)
     try:
         async with asyncio.timeout(LIST_TIMEOUT_S):
             node = _choose_node(view, repository, volume)
@@ -72,7 +73,7 @@ async def read_snapshots(
         reason = str(error) or f"it has not answered within {LIST_TIMEOUT_S:g} s"
         raise Conflict(f"cannot read the repository {repository.secret}: {reason}") from error
     stored = [StoredSnapshot(s, repository.secret, repository.owner) for s in snapshots if s.Volume]
-    return mark_origins(view, select_permitted(view, env.rights, action, stored))
+    return link_sets(mark_origins(view, select_permitted(view, env.rights, action, stored)), volume)
 
 
 async def list_snapshots(

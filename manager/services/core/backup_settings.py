@@ -239,18 +239,37 @@ def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[La
         if mount.Type == "volume"
         for slot, volume in list_volume_names(spec, mount)
     ]  # fmt: skip
-    # A dump stands for one volume, and the spec's volume is the one that the user cares about.
-    if service_labels and not (
-        BACKUP_DUMP.is_set(service_labels) and any(mount.service_labels for mount in mounts)
-    ):
+    if image_labels := _derive_image_labels(service_labels, mounts):
         mounts += [
             LabelledMount(
                 volume=volume, spec=spec, owner=owner, slot=slot, target="", is_written=True,
-                mount_labels={}, service_labels=service_labels,
+                mount_labels={}, service_labels=image_labels,
             )
             for slot, volume in _iter_image_volumes(state, spec)
         ]  # fmt: skip
     return [mount for mount in mounts if mount.mount_labels or mount.service_labels]
+
+
+def _derive_image_labels(service_labels: Labels, mounts: Sequence[LabelledMount]) -> Labels:
+    """Return the labels for the volumes that an image declares, which no file can label.
+
+    They join the set of the service's first scheduled volume, unless the service has a schedule.
+    A dump stands for a volume of the spec, so beside one they are copied as files.
+    """
+    written = [mount for mount in mounts if mount.is_written]
+    labels = {**service_labels}
+    if BACKUP_DUMP.is_set(labels) and any(mount.service_labels for mount in written):
+        labels = _drop_commands(labels)
+    sources = [mount.mount_labels for mount in written if mount.mount_labels]
+    if sources and not BACKUP_SCHEDULE.is_set(labels):
+        labels = _drop_commands(next(filter(BACKUP_SCHEDULE.read, sources), sources[0])) | labels
+    # Without any label, they would not be in one set with a volume that has only commands.
+    return labels or ({BACKUP_SCHEDULE.name: "off"} if sources or service_labels else {})
+
+
+def _drop_commands(labels: Labels) -> dict[str, str]:
+    commands = {label.name for label in (BACKUP_DUMP, BACKUP_LOAD, BACKUP_BEFORE, BACKUP_AFTER)}
+    return {key: text for key, text in labels.items() if key not in commands}
 
 
 def is_data_volume(mount: Mount) -> bool:

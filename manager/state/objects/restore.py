@@ -26,14 +26,13 @@ class RestorePoint(Struct, frozen=True, kw_only=True):
 
     copies_ns, backups_ns:  the times up to which kept copies and snapshots are outdated.
     outdated_id:            the volume's last good snapshot at that time.
-    snapshot, repository:   the source of the data, unless that was a kept copy, or nothing.
+    snapshot_id:            the source of the data; "" for a kept copy, or if it was given up.
     """
 
     copies_ns: int = 0
     backups_ns: int = 0
     outdated_id: str = ""
-    snapshot: Snapshot | None = None
-    repository: str = ""
+    snapshot_id: str = ""
 
 
 class Fallback(Struct, frozen=True, kw_only=True):

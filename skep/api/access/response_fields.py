@@ -317,7 +317,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "DiscreteGenericResource": classify("Kind"),
     },
     "skep.api.types.restores": {
-        "SnapshotStatus": classify("ID Time Volume Stack Repository Cluster"),
+        "SnapshotStatus": classify("ID Time Volume Stack Repository Cluster SetVolumes"),
         "SnapshotList": classify(Failures=MESSAGE),
         "PlannedVolume": classify("Name Copy LoadedBy Replaces"),
         "RestorePlan": classify("Stack Node Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),

@@ -17,6 +17,8 @@ class SnapshotStatus(Struct, frozen=True, kw_only=True):
     Repository:  the name of the repository's secret.
     Cluster:     the id of the cluster that took the backup; "" if this cluster did.
     AgeSeconds:  by the leader's clock.
+    SetVolumes:  the volumes that were backed up together, if there were several.
+    IsIncomplete:  one of them has no snapshot, so the backup does not count.
     """
 
     ID: str
@@ -29,6 +31,8 @@ class SnapshotStatus(Struct, frozen=True, kw_only=True):
     IsDump: bool = False
     IsEmpty: bool = False
     SizeBytes: int = 0
+    SetVolumes: list[str] = field(default_factory=list)
+    IsIncomplete: bool = False
 
 
 class SnapshotList(Struct, frozen=True, kw_only=True):
@@ -38,7 +42,9 @@ class SnapshotList(Struct, frozen=True, kw_only=True):
     Failures: list[str] = field(default_factory=list)
 
 
-class VolumeRestoreRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class VolumeRestoreRequest(
+    Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
+):
     """The volume to restore, by default from its newest snapshot, and the place for its data.
 
     At:        take the newest snapshot that is not after this time, in RFC 3339.
@@ -48,6 +54,8 @@ class VolumeRestoreRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fie
     As:        the name of the restored volume, if it is not `Volume`.
     Replace:   the restored volume may exist. Its data is kept as a copy.
     Raw:       do not load a dump, but put it into a new volume as a file.
+    Only:      leave out the other volumes of its set.
+    NoRollback:  keep the restored data even if the services fail on it.
     """
 
     Volume: str
@@ -60,6 +68,8 @@ class VolumeRestoreRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fie
     As: str = ""
     Replace: bool = False
     Raw: bool = False
+    Only: bool = False
+    NoRollback: bool = False
     DryRun: bool = False
 
 
@@ -101,7 +111,8 @@ class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     Without:    the volumes and folders that are given up, so that services start without them.
     Force:      recover a node that is not known to be lost.
     UseCopies:  whether a copy that a move has left is taken if it is newer than the backups.
-                While this is null, a group with such a copy is refused.
+                While this is null, a group with such a copy is refused. False also accepts
+                the backups from before a restore, if the restored data has none.
     """
 
     Node: str = ""

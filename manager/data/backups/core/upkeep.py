@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
-from manager.data.backups.core.retention import select_dispensable
 from manager.data.backups.core.schedule import count_failure
+from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import list_backup_settings
@@ -28,23 +29,36 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
 
     Only this cluster's snapshots expire, and only while their volume has backup labels that choose
     this repository: the default must not replace the retention of a stack that was removed.
+    A set stays as long as one of its snapshots does.
     """
     writer_id, groups = get_writer_id(state), defaultdict(list)
     for snapshot in snapshots:
         if writer_id and snapshot.WriterID == writer_id:
             groups[snapshot.Volume, snapshot.Owner].append(snapshot)
-    last_ids = {r.last_good.snapshot_id for r in state.volume_backups.scan() if r.last_good}
-    restores = (o.restore for o in state.volume_operations.scan() if o.restore and o.is_active)
-    last_ids |= {v.snapshot.ID for restore in restores for v in restore.volumes if v.snapshot}
-    return [
-        snapshot.ID
-        for volume, settings in list_backup_settings(state).items()
-        if settings.repository == secret
-        for snapshot in select_dispensable(
-            groups[volume], settings, find_backup_record(state, *volume)
-        )
-        if snapshot.ID not in last_ids  # it is not the newest if the clock was set back
-    ]
+    sets, expired = map_sets(snapshots), list[str]()
+    for volume, settings in list_backup_settings(state).items():
+        if settings.repository == secret:
+            select = partial(select_expired, retention=settings.retention, zone=settings.zone)
+            # The parts of an incomplete set age like the others, but displace no whole set.
+            whole = [snapshot for snapshot in groups[volume] if not sets[snapshot.ID].missing]
+            expired += [snapshot.ID for snapshot in select(whole)]
+            expired += [s.ID for s in select(groups[volume]) if sets[s.ID].missing]
+    unneeded = {*expired} - {*_iter_needed_ids(state)}
+    return [id_ for id_ in expired if unneeded.issuperset(sets[id_].ids)]
+
+
+def _iter_needed_ids(state: State) -> Iterator[str]:
+    """Yield the snapshots that a recovery would take, or that an operation is about to fetch."""
+    # The last good backup is not the newest if the clock was set back.
+    yield from (r.last_good.snapshot_id for r in state.volume_backups.scan() if r.last_good)
+    for claim in state.claims.scan():
+        for name, point in claim.restores.items():
+            record = find_backup_record(state, name, claim.owner)
+            if record and record.last_good and record.last_good.snapshot_id == point.outdated_id:
+                yield point.snapshot_id
+    for operation in state.volume_operations.scan():
+        volumes = operation.restore.volumes if operation.restore and operation.is_active else []
+        yield from (volume.snapshot.ID for volume in volumes if volume.snapshot)
 
 
 def choose_check_part(record: BackupRepository, *, reads_all_data: bool) -> tuple[int, int]:

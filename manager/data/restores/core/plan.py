@@ -1,4 +1,4 @@
-"""Plan the restore of one volume, refuse a bad one, and store it as an operation."""
+"""Plan the restore of a volume and its set, refuse a bad one, and store it as an operation."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from manager.data.core.groups import DataGroup, find_group
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict
-from manager.data.restores.core.snapshots import StoredSnapshot, choose_snapshot
+from manager.data.restores.core.members import RestoreMember, choose_members
+from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import (
     check_no_other_users,
-    choose_new_owner,
     define_volume,
-    find_location,
     list_loaders,
 )
 from manager.inventory.core.locations import has_volume
-from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.consumers import State, dedupe_claims
+from manager.state.core.additions import FIELDS
 from manager.state.core.tables import NODES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, NodeVolume, node_volume_id
@@ -32,8 +32,8 @@ from manager.state.queries.node_status import get_node_name, is_down_but_serving
 from manager.state.queries.volume_operations import VolumeBusy
 from manager.state.refs import resolve
 from skep.api.access.rights import Rights
-from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.access.unrestricted import Unrestricted
+from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
 from skep.process.times import from_api_time
 
@@ -80,74 +80,63 @@ def plan_restore(
 
     Errors:  NotFound, InvalidArgument, Conflict, PermissionDenied.
     """
-    name, stored, copy, warnings = request.As or request.Volume, None, None, list[str]()
-    location = find_location(tx, name, rights)
-    if request.Copy:
-        copy = _find_copy(tx, rights, request)
-        source_owner = copy.owner
-    else:
-        source = location if name == request.Volume else _find_source(tx, rights, request)
-        choice = choose_snapshot(tx, request, snapshots, source.owner if source else None)
-        stored, source_owner, warnings = (
-            choice.stored,
-            choice.stored.snapshot.Owner,
-            choice.warnings,
+    members, warnings = choose_members(tx, rights, request, snapshots)
+    group, volumes = _find_common_group(tx, members), []
+    for member in members:
+        name, owner = member.location.name, member.location.owner
+        check_volume_name(name)
+        _check_target(tx, request, member.location, group, member.stored)
+        volume = define_volume(tx, name, owner, group, member.stored, is_raw=request.Raw)
+        copy_name = member.copy.name if member.copy else ""
+        volumes.append(replace(volume, copy=copy_name, may_replace=request.Replace))
+    node = _choose_target(tx, request, group, volumes, members[0].copy)
+    for member in members:
+        _check_replacement(tx, request, member.location, node)
+    home = tx.nodes.get(group.node_id)
+    restore = Restore(
+        volumes=volumes,
+        recovered_node="" if home is None or is_up(home) else home.display_name,
+        skips_rollback=request.NoRollback and tx.schema >= FIELDS[Restore]["skips_rollback"],
+    )
+    names = [volume.name for volume in volumes]
+    plan = start_restore(tx, operation_id, restore, _narrow(group, names), node)
+    return replace(plan, Warnings=[*warnings, *plan.Warnings])
+
+
+def _find_common_group(state: State, members: Sequence[RestoreMember]) -> DataGroup:
+    """Return one group with all volumes, even if no service ties them now. Errors: Conflict."""
+    placed = {m.location.node_id: m.location.name for m in members if m.location.node_id}
+    if len(placed) > 1:
+        raise Conflict(
+            f"{' and '.join(placed.values())} belong to one set, but are on different nodes now: "
+            "restore each with --only"
         )
-    if location is None:
-        owner = choose_new_owner(tx, rights, name, request.Volume, source_owner)
-        location = DataLocation(name=name, owner=owner, node_id="", claims=[])
-    elif rights is not UNRESTRICTED:
-        rights.require("update", "volume", location.owner, name)
-    group = find_group(tx, location)
-    _check_target(tx, request, location, group, stored)
-    volume = define_volume(tx, name, location.owner, group, stored, is_raw=request.Raw)
-    node = _choose_target(tx, request, location, group, volume, copy)
-    replaced_ids = _list_replaced(tx, location, node)
+    group = find_group(state, members[0].location)
+    for location in (member.location for member in members[1:]):
+        if location.name not in group.sources:
+            other = find_group(state, location)
+            if other.slots:
+                raise Conflict(
+                    f"{location.name} belongs to the same set, but now serves "
+                    f"{other.slots[0].name}: --only leaves it out"
+                )
+            claims = dedupe_claims([*group.claims, *other.claims])
+            group = replace(group, sources=[*group.sources, *other.sources], claims=claims)
+    return replace(group, node_id=next(iter(placed), ""))
+
+
+def _check_replacement(
+    state: State, request: VolumeRestoreRequest, location: DataLocation, target: Node
+) -> None:
+    replaced_ids = _list_replaced(state, location, target)
     if replaced_ids and not request.Replace:
         raise Conflict(
-            f"the volume {name} exists on {get_node_name(tx, replaced_ids[0])}: "
+            f"the volume {location.name} exists on {get_node_name(state, replaced_ids[0])}: "
             + ("" if request.Raw else "add --replace, which keeps its present data as a copy, or ")
             + "choose another name with --as"
         )
     for node_id in replaced_ids:
-        check_no_other_users(tx, node_id, [name])
-    volume = replace(volume, copy=request.Copy, may_replace=request.Replace)
-    home = tx.nodes.get(location.node_id)
-    lost_name = "" if home is None or is_up(home) else home.display_name
-    restore = Restore(volumes=[volume], recovered_node=lost_name)
-    plan = start_restore(tx, operation_id, restore, _narrow(group, name), node)
-    return replace(plan, Warnings=[*warnings, *plan.Warnings])
-
-
-def _find_source(
-    state: State, rights: Rights | Unrestricted, request: VolumeRestoreRequest
-) -> DataLocation | None:
-    try:
-        return find_location(state, request.Volume, rights)
-    except Conflict:  # the source stays as it is, so it may be on several nodes
-        return None
-
-
-def _find_copy(
-    state: State, rights: Rights | Unrestricted, request: VolumeRestoreRequest
-) -> NodeVolume:
-    node_id = resolve(NODES, state.nodes, request.Node).id if request.Node else ""
-    copies = [
-        copy
-        for copy in state.node_volumes.by(volume=request.Copy)
-        if copy.copy_of == request.Volume
-        and node_id in ("", copy.node_id)
-        and (rights is UNRESTRICTED or rights.allows("update", "volume", copy.owner))
-    ]
-    if not copies:
-        raise NotFound(
-            f"{f'{request.Node} keeps no' if node_id else 'no node keeps a'} copy of "
-            f"{request.Volume} named {request.Copy}: "
-            f"`skep volume prune {request.Volume} --dry-run` lists the copies"
-        )
-    if len(copies) > 1:
-        raise Conflict(f"several nodes keep a copy named {request.Copy}: choose one with --node")
-    return copies[0]
+        check_no_other_users(state, node_id, [location.name])
 
 
 def _check_target(
@@ -181,52 +170,51 @@ def _check_target(
 def _choose_target(
     state: State,
     request: VolumeRestoreRequest,
-    location: DataLocation,
     group: DataGroup,
-    volume: RestoredVolume,
+    volumes: Sequence[RestoredVolume],
     copy: NodeVolume | None,
 ) -> Node:
     ref = request.Node if copy is None else copy.node_id
     named = resolve(NODES, state.nodes, ref) if ref else None
-    node = _find_sibling_node(state, location, group, named) or named
-    home = state.nodes.get(location.node_id)
+    names = [volume.name for volume in volumes]
+    node = _find_sibling_node(state, names, group, named) or named
+    home = state.nodes.get(group.node_id)
     node = node or (home if is_up(home) else None)
     demand = Demand(
-        volumes=[volume.name],
-        owner=volume.owner,
-        source_id=location.node_id,
+        volumes=names,
+        owner=volumes[0].owner,
+        source_id=group.node_id,
         slots=group.slots,
-        loaders=list_loaders(state, [volume]),
+        loaders=list_loaders(state, volumes),
     )
     try:
         return choose_node(state, demand, [*state.nodes] if node is None else [node])
     except Conflict as error:
-        raise Conflict(f"cannot restore {volume.name}: {error.message}") from error
+        raise Conflict(f"cannot restore {', '.join(names)}: {error.message}") from error
 
 
 def _find_sibling_node(
-    state: State, location: DataLocation, group: DataGroup, named: Node | None
+    state: State, names: Sequence[str], group: DataGroup, named: Node | None
 ) -> Node | None:
-    """Return the node of the other data that the volume's services mount, if there is any.
+    """Return the node of the other data that the volumes' services mount, if there is any.
 
     Errors:  Conflict if that node is lost, or is not the named one.
     """
-    name = location.name
     siblings = [
         (source, claim.node_id, claim.hostname)
         for claim in group.claims
         for source in claim.sources or [claim.name]
-        if source != name
+        if source not in names
     ]
     siblings += [
-        (source, location.node_id, get_node_name(state, location.node_id))
+        (source, group.node_id, get_node_name(state, group.node_id))
         for source in group.unclaimed
-        if source != name and location.node_id and has_volume(state, location.node_id, source)
+        if source not in names and group.node_id and has_volume(state, group.node_id, source)
     ]
     if not siblings:
         return None
     sibling, node_id, hostname = siblings[0]
-    node, reason = state.nodes.get(node_id), f"the services of {name} also need {sibling}"
+    node, reason = state.nodes.get(node_id), f"the services of {names[0]} also need {sibling}"
     if node is None or not is_up(node):
         raise Conflict(
             f"{reason}, which is on the lost node {hostname}: restore all of its volumes with "
@@ -249,13 +237,13 @@ def _list_replaced(state: State, location: DataLocation, target: Node) -> list[s
     return [*dict.fromkeys([location.node_id] * is_at_home + [target.id] * is_on_target)]
 
 
-def _narrow(group: DataGroup, name: str) -> DataGroup:
-    """Return the part of a group that stops for one volume. The rest stays on its node."""
-    claims = [claim for claim in group.claims if name in claim.sources]
+def _narrow(group: DataGroup, names: list[str]) -> DataGroup:
+    """Return the part of a group that stops for some volumes. The rest stays on its node."""
+    claims = [claim for claim in group.claims if any(name in claim.sources for name in names)]
     slots = [
         slot
         for slot in group.slots
-        if any(mount.source == name for mount in slot.mounts)
+        if any(mount.source in names for mount in slot.mounts)
         or any((claim.service_name, claim.slot) == (slot.name, slot.slot) for claim in claims)
     ]
-    return replace(group, sources=[name], claims=claims, slots=slots)
+    return replace(group, sources=names, claims=claims, slots=slots)

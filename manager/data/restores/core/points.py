@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
 from manager.data.restores.core.progress import get_restore
+from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
@@ -45,8 +46,21 @@ def record_points(tx: Transaction, operation: VolumeOperation) -> None:
             point = RestorePoint(
                 backups_ns=tx.now_ns,
                 outdated_id=record.last_good.snapshot_id if record and record.last_good else "",
-                snapshot=volume.snapshot,
-                repository=volume.repository,
+                snapshot_id=volume.snapshot.ID if volume.snapshot else "",
             )
         points[volume.name] = replace(point, copies_ns=tx.now_ns)
     write_points(tx, operation, points)
+
+
+def select_valid(
+    snapshots: Sequence[StoredSnapshot], point: RestorePoint, last_good_id: str
+) -> list[StoredSnapshot]:
+    """Return a volume's snapshots since its last restore, or else the source of that restore."""
+    # Ids decide where they can, since a clock may have been set back.
+    earlier_ids = {point.outdated_id, point.snapshot_id}
+    until_ns = max([point.backups_ns, *(s.time_ns for s in snapshots if s.id in earlier_ids)])
+    later = [s for s in snapshots if s.time_ns > until_ns or s.id in {last_good_id} - earlier_ids]
+    if any(not (s.origin or s.missing or s.is_set_empty) for s in later):
+        return later
+    chosen = [replace(s, origin="", missing=()) for s in snapshots if s.id == point.snapshot_id]
+    return [*chosen, *later]

@@ -8,18 +8,24 @@ from functools import partial
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.data.core.copies import MovedCopy, list_moved_copies
-from manager.data.core.groups import DataGroup
+from manager.data.core.copies import MovedCopy, get_operation_prefix, list_moved_copies
+from manager.data.core.groups import DataGroup, list_written_together
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node
 from manager.data.restores.core.lost_nodes import is_gone
-from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot, choose_snapshot
+from manager.data.restores.core.points import select_valid
+from manager.data.restores.core.snapshots import (
+    NoSuchSnapshot,
+    SnapshotChoice,
+    StoredSnapshot,
+    choose_snapshot,
+)
 from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
-from manager.state.objects.restore import Restore, RestoredVolume
+from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.volume_ids import (
@@ -186,7 +192,7 @@ def _choose_volumes(
         owner = next((c.owner for c in group.claims if source in c.sources), request.owner)
         stored, warnings, lack = None, list[str](), ""
         try:
-            choice = choose_snapshot(state, VolumeRestoreRequest(Volume=source), snapshots, owner)
+            choice = _choose_backup(state, request, source, owner, snapshots)
             stored, warnings = choice.stored, choice.warnings
         except NoSuchSnapshot as error:
             lack = error.message if snapshots else f"{describe_data(source)} has no backup"
@@ -214,7 +220,60 @@ def _choose_volumes(
             plan.Problems.append(f"{lack}; `--without {source}` gives it up")
         else:
             plan.Warnings.append(f"{lack}; no service mounts it any more")
+    _check_moments(state, group, volumes, plan)
     return volumes, copies, plan
+
+
+def _choose_backup(
+    state: State,
+    request: GroupRequest,
+    volume: str,
+    owner: str,
+    snapshots: Sequence[StoredSnapshot],
+) -> SnapshotChoice:
+    """Choose the newest backup of the data that the volume had last. Errors: NoSuchSnapshot."""
+    choose = partial(choose_snapshot, state, VolumeRestoreRequest(Volume=volume), owner=owner)
+    wanted = list_wanted_volumes(request.group, request.without)
+    snapshots = [replace(s, missing=tuple(v for v in s.missing if v in wanted)) for s in snapshots]
+    record = find_backup_record(state, volume, owner)
+    last_good_id = record.last_good.snapshot_id if record and record.last_good else ""
+    try:
+        return choose(select_valid(snapshots, _get_point(request.group, volume), last_good_id))
+    except NoSuchSnapshot:
+        outdated = choose(snapshots)
+    reason = f"a restore has replaced the data of {volume} since its last backup"
+    if request.use_copies is not False:
+        raise NoSuchSnapshot(
+            f"{reason}: `skep node recover {request.node_name} --from-backups` takes that backup"
+        )
+    return replace(outdated, warnings=[reason, *outdated.warnings])
+
+
+def _get_point(group: DataGroup, volume: str) -> RestorePoint:
+    return next((c.restores[volume] for c in group.claims if volume in c.restores), RestorePoint())
+
+
+def _check_moments(
+    state: State, group: DataGroup, volumes: Sequence[RestoredVolume], plan: RestorePlan
+) -> None:
+    """Warn of a service's volumes from different backups, and refuse copies of only some."""
+    rest = {volume.name: volume for volume in volumes}
+    while rest:
+        first = rest.pop(next(iter(rest)))
+        names = list_written_together(state, group, first.name)
+        for other in [rest.pop(name) for name in names if name in rest]:
+            if _get_moment(first) == _get_moment(other):
+                continue
+            subject = f"{first.name} and {other.name}"
+            if first.copy or other.copy:
+                plan.Problems.append(f"{subject} have no copies from one move: use --from-backups")
+            else:
+                plan.Warnings.append(f"{subject} are from different backups, and may not match")
+
+
+def _get_moment(volume: RestoredVolume) -> str:
+    snapshot = volume.snapshot
+    return (snapshot.SetID or snapshot.Time) if snapshot else get_operation_prefix(volume.copy)
 
 
 def _list_newer_copies(
@@ -223,6 +282,7 @@ def _list_newer_copies(
     """Return the copies that moves have left on other nodes since a snapshot, newest first."""
     copies = [] if request.use_copies is False else list_moved_copies(state, volume, owner)
     time_ns = from_api_time(stored.snapshot.Time) if stored else -1
+    time_ns = max(time_ns, _get_point(request.group, volume).copies_ns or -1)
     return [c for c in copies if c.time_ns > time_ns and c.node_id != request.group.node_id]
 
 

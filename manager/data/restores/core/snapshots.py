@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.queries.scopes import find_stack_scope
@@ -31,13 +32,22 @@ class NoSuchSnapshot(NotFound):
 class StoredSnapshot(Struct, frozen=True):
     """A snapshot, with the name and the stack of its repository's secret.
 
-    origin:  identifies the cluster that has taken it; "" for this cluster.
+    origin:   identifies the cluster that has taken it; "" for this cluster.
+    others:   the other snapshots of its set.
+    missing:  the volumes of its set that have no snapshot.
     """
 
     snapshot: Snapshot
     repository: str
     repository_owner: str = ""
     origin: str = ""
+    others: tuple[StoredSnapshot, ...] = ()
+    missing: tuple[str, ...] = ()
+
+    @property
+    def id(self) -> str:
+        """The snapshot's id."""
+        return self.snapshot.ID
 
     @property
     def time_ns(self) -> int:
@@ -48,6 +58,11 @@ class StoredSnapshot(Struct, frozen=True):
     def is_empty(self) -> bool:
         """Whether the snapshot holds no data."""
         return self.snapshot.is_empty
+
+    @property
+    def is_set_empty(self) -> bool:
+        """Whether no snapshot of its set holds data."""
+        return all(stored.is_empty for stored in (self, *self.others))
 
     @property
     def short_id(self) -> str:
@@ -113,6 +128,20 @@ def mark_origins(state: State, snapshots: Sequence[StoredSnapshot]) -> list[Stor
     return marked
 
 
+def link_sets(snapshots: Sequence[StoredSnapshot], volume: str) -> list[StoredSnapshot]:
+    """Return the snapshots of one volume or of all, each with the rest of its set."""
+    sets, by_id = map_sets(s.snapshot for s in snapshots), {s.id: s for s in snapshots}
+    return [
+        replace(
+            stored,
+            others=tuple(by_id[id_] for id_ in sets[stored.id].ids if id_ != stored.id),
+            missing=sets[stored.id].missing,
+        )
+        for stored in snapshots
+        if volume in ("", stored.snapshot.Volume)
+    ]
+
+
 def render_snapshot(stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
     """Return a snapshot as clients see it."""
     snapshot = stored.snapshot
@@ -127,6 +156,8 @@ def render_snapshot(stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
         IsDump=snapshot.IsDump,
         IsEmpty=stored.is_empty,
         SizeBytes=snapshot.SizeBytes,
+        SetVolumes=snapshot.SetVolumes,
+        IsIncomplete=bool(stored.missing),
     )
 
 
@@ -146,11 +177,15 @@ def choose_snapshot(
     )
     if request.Snapshot:
         chosen, warnings = _find_by_id(request, snapshots), list[str]()
+        _select_whole(request, [chosen])
     else:
         candidates = _select_cluster(request, snapshots)
         if not request.Cluster:
             candidates = _select_scope(state, request.Volume, candidates, owner)
-        chosen, warnings = _choose_newest(_select_until(request, candidates))
+        candidates = [*_select_until(request, candidates)]
+        chosen, warnings = _choose_newest(_select_whole(request, candidates))
+        if candidates[-1].missing:
+            warnings.append(f"{_describe_gap(candidates[-1])}, and was passed over")
         newest = snapshots[-1]
         is_twin = newest.origin and newest.snapshot.ClusterID == chosen.snapshot.ClusterID
         if is_twin and not (request.At or request.Cluster):
@@ -158,7 +193,8 @@ def choose_snapshot(
                 f"a restored copy or the original of this cluster has the newer snapshot "
                 f"{newest.short_id} of {request.Volume}, which was passed over"
             )
-    if chosen.is_empty:
+    # Images declare volumes that always stay empty.
+    if chosen.is_set_empty or (chosen.is_empty and not all(s.is_empty for s in snapshots)):
         warnings.append(f"the snapshot {chosen.short_id} of {request.Volume} holds no data")
     if chosen.origin:
         warnings.append(f"another cluster has taken the snapshot {chosen.short_id}")
@@ -240,10 +276,28 @@ def _select_until(
     return [stored for stored in snapshots if stored.time_ns <= until_ns]
 
 
+def _select_whole(
+    request: VolumeRestoreRequest, snapshots: Sequence[StoredSnapshot]
+) -> list[StoredSnapshot]:
+    if not (whole := [stored for stored in snapshots if not stored.missing]):
+        raise NoSuchSnapshot(
+            f"{_describe_gap(snapshots[-1])}: `skep volume restore {request.Volume} --only` takes "
+            "one volume alone"
+        )
+    return whole
+
+
+def _describe_gap(stored: StoredSnapshot) -> str:
+    return (
+        f"the backup with the snapshot {stored.short_id} of {stored.snapshot.Volume} lacks "
+        f"{', '.join(stored.missing)}"
+    )
+
+
 def _choose_newest(snapshots: Sequence[StoredSnapshot]) -> tuple[StoredSnapshot, list[str]]:
     """Prefer a snapshot with data: an empty one is more often the result of the loss."""
     newest = snapshots[-1]
-    chosen = next((stored for stored in reversed(snapshots) if not stored.is_empty), newest)
+    chosen = next((stored for stored in reversed(snapshots) if not stored.is_set_empty), newest)
     if chosen is newest:
         return chosen, []
     return chosen, [

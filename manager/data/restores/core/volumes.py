@@ -20,6 +20,7 @@ from manager.orchestrator.claims.core.consumers import (
 )
 from manager.orchestrator.claims.core.mounts import to_data_mount
 from manager.services.core.backup_settings import BackupSettings, find_backup_settings
+from manager.state.core.additions import FIELDS
 from manager.state.objects.claim import Claim, source_claim_id
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
@@ -42,6 +43,7 @@ from skep.api.mount_targets import clean_target
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.volume_steps import Snapshot
 
 
 def find_location(state: State, name: str, rights: Rights | Unrestricted) -> DataLocation | None:
@@ -114,6 +116,8 @@ def define_volume(
     if stored is None:
         return volume
     load = _find_load(state, volume, stored) if stored.snapshot.IsDump and not is_raw else None
+    if state.schema < FIELDS[Snapshot]["SetID"]:  # a newer cluster may have taken it
+        stored = replace(stored, snapshot=replace(stored.snapshot, SetID="", SetVolumes=[]))
     return replace(volume, repository=stored.repository, snapshot=stored.snapshot, load=load)
 
 

@@ -50,7 +50,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         dest="use_copies",
         action="store_const",
         const=False,
-        help="take the backups, even if a move has left a newer copy",
+        help="take the backups, even if a move has left a newer copy, or a restore has "
+        "replaced their data",
     )
     add_repository_flag(parser)
     parser.add_argument(

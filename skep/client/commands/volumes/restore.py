@@ -120,7 +120,7 @@ def _format_row(snapshot: SnapshotStatus) -> tuple[str, ...]:
         format_time(snapshot.Time),
         format_age_s(snapshot.AgeSeconds),
         "empty" if snapshot.IsEmpty else human_size(snapshot.SizeBytes),
-        "dump" if snapshot.IsDump else "files",
+        ("dump" if snapshot.IsDump else "files") + " (incomplete set)" * snapshot.IsIncomplete,
         snapshot.Repository + origin,
     )
 
@@ -147,6 +147,14 @@ def _add_restore_arguments(parser: argparse.ArgumentParser) -> None:
         "--replace",
         action="store_true",
         help="replace the volume if it exists, and keep its present data as a copy",
+    )
+    parser.add_argument(
+        "--only", action="store_true", help="leave out the other volumes of the same backup"
+    )
+    parser.add_argument(
+        "--no-rollback",
+        action="store_true",
+        help="keep the restored data even if the services fail on it",
     )
     add_repository_flag(parser)
     parser.add_argument("--cluster", metavar="ID", help="take a snapshot of another cluster")
@@ -176,6 +184,8 @@ def _restore(args: argparse.Namespace) -> ExitCode:
         As=args.name or "",
         Replace=args.replace,
         Raw=args.raw,
+        Only=args.only,
+        NoRollback=args.no_rollback,
         DryRun=args.dry_run,
     )
     plan = api.post(
@@ -192,9 +202,10 @@ BACKUPS = Command(
     run=_list,
 )
 RESTORE = Command(
-    description="Restore a volume, by default from its newest snapshot. The data is fetched while "
-    "the services run, and they stop only for the switch. If the restore fails before that, "
-    "nothing has changed. A volume that exists needs --replace, and its data is kept as a copy.",
+    description="Restore a volume and the others of its set, by default from their newest backup. "
+    "The data is fetched while the services run, and they stop only for the switch. If they fail "
+    "on the restored data, they get the old data back. A volume that exists needs --replace, and "
+    "its data is kept as a copy.",
     examples=(
         "skep volume restore shop_rows --replace",
         "skep volume restore shop_rows --at '2026-01-31 12:00' --replace --dry-run",
