@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.data.backups.core.retention import select_dispensable
 from manager.data.backups.core.schedule import count_failure
 from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
@@ -38,7 +39,8 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
     sets, expired = map_sets(snapshots), list[str]()
     for volume, settings in list_backup_settings(state).items():
         if settings.repository == secret:
-            select = partial(select_expired, retention=settings.retention, zone=settings.zone)
+            record = find_backup_record(state, *volume)
+            select = partial(select_dispensable, settings=settings, record=record)
             # The parts of an incomplete set age like the others, but displace no whole set.
             whole = [snapshot for snapshot in groups[volume] if not sets[snapshot.ID].missing]
             expired += [snapshot.ID for snapshot in select(whole)]
