@@ -9,10 +9,12 @@ from msgspec import Struct
 
 from agent.executor.core.task_files import TaskFileMount
 from agent.executor.core.task_to_container import TaskContainer
+from engine.containers.task_restart import RestartChannel
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.writers import WriteConflict
 
 
 class ExitStatus(Struct, frozen=True):
@@ -90,11 +92,12 @@ class Executor(Protocol):
         """
         ...
 
-    async def wait_sole_writer(self, container_id: str, set_notice: Callable[[str], None]) -> None:
-        """Wait until no container outside the swarm can write to data that allows one writer.
+    async def find_write_conflict(self, container_id: str) -> WriteConflict | None:
+        """Return the conflict with another writer that keeps the container from starting."""
+        ...
 
-        set_notice:  called with the reason of the wait, and with "" afterwards.
-        """
+    def open_restart_channel(self, container_id: str) -> RestartChannel:
+        """Receive the next `docker restart` of the container, if its data is guarded."""
         ...
 
     async def start(self, container_id: str) -> None:

@@ -18,9 +18,11 @@ from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
     KEEPS_ANONYMOUS_LABEL,
+    SINGLE_LABEL,
     list_claimable_volumes,
     parse_claim_names,
 )
+from skep.api.types.runs import ONE_OFF_LABEL
 from skep.api.types.tasks import TaskState
 
 
@@ -48,7 +50,12 @@ def with_image_volumes(
     if not (added := build_image_mounts(task.ServiceName, task.Slot, paths, mounts)):
         return container
     host_config = replace(host_config, Mounts=[*mounts, *added])
-    return replace(container, request=replace(request, HostConfig=host_config))
+    # The managers learn of these volumes only from the slot's first container.
+    is_replica = ONE_OFF_LABEL not in task.ServiceLabels
+    labels = request.Labels or {}
+    sources = filter(None, (labels.get(SINGLE_LABEL), *(mount.Source for mount in added)))
+    labels = labels | {SINGLE_LABEL: ",".join(map(str, sources))} if is_replica else labels
+    return replace(container, request=replace(request, HostConfig=host_config, Labels=labels))
 
 
 async def check_claimed_volumes(

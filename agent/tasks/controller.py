@@ -7,7 +7,7 @@ container's current state.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, closing
 from dataclasses import dataclass
 from functools import partial
 
@@ -25,6 +25,7 @@ from agent.tasks.claimed_volumes import (
     with_image_volumes,
 )
 from agent.volumes.node_volumes import NodeVolumes
+from engine.containers.task_restart import StopContainer
 from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.errors import NotFound, SkepError
 from skep.api.labels.change_mode import is_reloadable
@@ -37,7 +38,9 @@ from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.runs import ONE_OFF_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
-from skep.process.tasks import race
+from skep.api.writers import SecondWriter
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 from skep.process.times import parse_duration_ns
 
 log = structlog.get_logger(__name__)
@@ -46,6 +49,7 @@ _DEFAULT_PORT_TIMEOUT = "30s"
 # Clients of a host port find it in the list of tasks, and cannot confirm that they saw it leave.
 # This covers the time from their last look-up to their connection.
 _HOST_PORT_GRACE_S = 0.1
+_WRITER_POLL_S = 0.5
 
 
 class TaskFailed(SkepError):
@@ -80,6 +84,7 @@ class ControllerEnv:
     """
 
     executor: Executor
+    clock: Clock
     files: TaskFiles
     sockets: TaskSockets
     credentials: TaskCredentials
@@ -98,6 +103,8 @@ class TaskController:
         self._task = task
         self._volumes = env.volumes if task.Volumes else None
         self._has_started = False
+        self._is_one_off = ONE_OFF_LABEL in task.ServiceLabels
+        self._runs_once = self._is_one_off or task.JobIteration is not None
 
     @property
     def container_id(self) -> str | None:
@@ -153,25 +160,13 @@ class TaskController:
         Errors:  SkepError; NonZeroExit if the container failed, or was stopped as unhealthy.
         """
         container_id = self._require_container()
-        runs_once = self._task.JobIteration is not None or ONE_OFF_LABEL in self._task.ServiceLabels
-        if runs_once and self._env.executor.inspect(container_id).has_exited:
+        if self._runs_once and self._env.executor.inspect(container_id).has_exited:
             return  # an earlier daemon has started it, and `wait` reports its result
         if not await self._env.files.exists(self._task.ID):  # cleared by a reboot
             await self._rewrite_files()
         await self._reopen_socket(container_id)
-        if not self._env.executor.inspect(container_id).pid:
-            set_notice = partial(
-                self._env.credentials.set_notice, self._task.ID, "task.waits_for_writer"
-            )
-            await self._env.executor.wait_sole_writer(container_id, set_notice)
-            if self._volumes is not None:  # the node may have restarted since `prepare`
-                await self._volumes.acquire(self._task, self._env.build_container(self._task))
-            await self._env.credentials.prepare_start(self._task, self._rewrite_files)
-        try:
-            async with self._env.pin_networks(self._task):
-                await self._env.executor.start(container_id)
-        except SkepError as error:
-            raise TaskFailed(f"starting container failed: {error.message}") from error
+        while not await self._try_launch(container_id):
+            await self._env.clock.sleep(_WRITER_POLL_S)
         if not await self._env.executor.wait_healthy(container_id):
             await self._env.executor.stop(container_id)
             raise NonZeroExit(await self._env.executor.wait_exit(container_id), UNHEALTHY)
@@ -181,6 +176,34 @@ class TaskController:
             exit_status = await self._env.executor.wait_exit(container_id)
             if exit_status.code != 0:
                 raise NonZeroExit(exit_status)
+
+    async def _try_launch(self, container_id: str) -> bool:
+        """Start the container's process; return False if another writer has just started first."""
+        if not self._env.executor.inspect(container_id).pid:
+            if not self._is_one_off:  # its client gets the refusal instead
+                await self._wait_for_other_writers(container_id)
+            if self._volumes is not None:  # the node may have restarted since `prepare`
+                await self._volumes.acquire(self._task, self._env.build_container(self._task))
+            await self._env.credentials.prepare_start(self._task, self._rewrite_files)
+        try:
+            async with self._env.pin_networks(self._task):
+                await self._env.executor.start(container_id)
+        except SkepError as error:
+            if isinstance(error, SecondWriter) and not self._is_one_off:
+                return False
+            raise TaskFailed(f"starting container failed: {error.message}") from error
+        return True
+
+    async def _wait_for_other_writers(self, container_id: str) -> None:
+        set_notice = partial(
+            self._env.credentials.set_notice, self._task.ID, "task.waits_for_writer"
+        )
+        try:
+            while conflict := await self._env.executor.find_write_conflict(container_id):
+                set_notice(f"waits for {conflict.describe()}")
+                await self._env.clock.sleep(_WRITER_POLL_S)
+        finally:
+            set_notice("")
 
     async def wait(self, on_unhealthy: Callable[[], Awaitable[None]]) -> None:
         """Wait until the container exits; return normally only for exit code 0.
@@ -197,14 +220,12 @@ class TaskController:
                 return
             if not self._has_started:
                 await self._reopen_socket(container_id)
-            waits = executor.wait_exit(container_id), executor.wait_unhealthy(container_id)
-            async with race(*waits) as (exit_future, _):
-                if not exit_future.done():
-                    cause = UNHEALTHY
-                    await on_unhealthy()
-                    await self._drain(container_id)
-                    await executor.stop(container_id)
-                exit_status = await exit_future
+            if (exit_status := await self._watch(container_id)) is None:
+                cause = UNHEALTHY
+                await on_unhealthy()
+                await self._drain(container_id)
+                await executor.stop(container_id)
+                exit_status = await executor.wait_exit(container_id)
         except NotFound as error:
             raise TaskContainerRemoved from error
         if exit_status.code != 0 or cause:
@@ -212,6 +233,23 @@ class TaskController:
         if exit_status.was_interrupted and MAY_EXIT.read(self._task.ServiceLabels):
             # The task was interrupted before finishing, so report a failure to the restart policy.
             raise TaskFailed("task: its container was stopped, as by `docker stop`")
+
+    async def _watch(self, container_id: str) -> ExitStatus | None:
+        """Serve `docker restart` until the container exits; return None if it turns unhealthy."""
+        executor = self._env.executor
+        while True:
+            with closing(executor.open_restart_channel(container_id)) as channel:
+                if self._runs_once:
+                    channel.close()
+                event: ExitStatus | StopContainer | None = await wait_first(
+                    executor.wait_exit(container_id),
+                    executor.wait_unhealthy(container_id),
+                    channel.receive(),
+                )
+                if event is None or isinstance(event, ExitStatus):
+                    return event
+                await event()
+                await self.start()
 
     async def _wait_for_ports(self, container_id: str) -> None:
         """Wait until the container listens on its ports, so that it gets no traffic too early.

@@ -31,11 +31,12 @@ from engine.containers.api_socket import remount_limited_socket
 from engine.containers.core.health import HealthStatus, build_probe
 from engine.containers.create import create
 from engine.containers.env import ContainersEnv
-from engine.containers.exclusive_mounts import explain_outside_writer
+from engine.containers.exclusive_mounts import find_write_conflict
 from engine.containers.record import ContainerRecord
 from engine.containers.remove import remove
 from engine.containers.start import start
 from engine.containers.stop import send_signal, stop
+from engine.containers.task_restart import RestartChannel
 from engine.containers.wait import wait
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
@@ -54,6 +55,7 @@ from skep.api.types.cluster_images import ImageGrant
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from skep.api.types.tasks import OUT_OF_MEMORY
+from skep.api.writers import WriteConflict
 from skep.process.clock import SystemClock
 from skep.process.tasks import wait_first
 from skep.registry.credentials import parse_credentials
@@ -68,7 +70,6 @@ _MAX_DRAIN_POLLS, _MAX_POLLS_FOR_ACCEPTED = 50, 10
 _PORT_POLL_S = 0.1
 # Health checks are polled, because a check that does not change the status emits no event.
 _CHECK_POLL_S = 0.25
-_WRITER_POLL_S = 0.5
 
 
 class EngineExecutor:
@@ -201,14 +202,15 @@ class EngineExecutor:
             return False
         return bool(env.settings.current.init_path or env.files.find_init_binary())
 
-    async def wait_sole_writer(self, container_id: str, set_notice: Callable[[str], None]) -> None:
-        """Wait until no container outside the swarm can write to data that allows one writer."""
-        try:
-            while reason := explain_outside_writer(self._env, self._get_record(container_id)):
-                set_notice(f"waits for {reason}")
-                await self._env.clock.sleep(_WRITER_POLL_S)
-        finally:
-            set_notice("")
+    async def find_write_conflict(self, container_id: str) -> WriteConflict | None:
+        """Return the conflict with another writer that keeps the container from starting."""
+        return await find_write_conflict(self._env, self._get_record(container_id))
+
+    def open_restart_channel(self, container_id: str) -> RestartChannel:
+        """Receive the next `docker restart` of the container, if its data is guarded."""
+        tracked = self._env.tracker.get_or_create(self._get_record(container_id).id)
+        tracked.restart_channel = RestartChannel()
+        return tracked.restart_channel
 
     async def start(self, container_id: str) -> None:
         """Start the container."""
@@ -217,7 +219,7 @@ class EngineExecutor:
         self._overlay.preallocated_ids.add(container_id)
         async with self._start_queues.choose(record.host_config, record.requested_endpoints):
             with suppress(NotModified):
-                await start(self._env, container_id)
+                await start(self._env, container_id, is_agent=True)
 
     async def remount_socket(self, container_id: str) -> None:
         """Remount the task's restricted API socket in the container, if it is running."""

@@ -17,6 +17,7 @@ from agent.images.pull import PeerPuller
 from agent.overlay.sync import OverlaySync
 from agent.secrets.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.tasks import plugin_controller
+from agent.tasks.core.stray_writers import list_stray_writers
 from agent.tasks.engine_executor import EngineExecutor
 from agent.tasks.engine_logs import EngineLogs
 from agent.tasks.limited_sockets import LimitedSockets
@@ -25,6 +26,8 @@ from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
+from skep.api.types.node_health import NodeProblem
+from skep.api.writer_index import WriterIndex
 
 
 def build_hooks(worker: TaskWorker) -> Hooks:
@@ -38,8 +41,13 @@ def build_hooks(worker: TaskWorker) -> Hooks:
     )
 
 
-def add_health_sources(health: HealthMonitor, worker: TaskWorker) -> None:
-    """Include the worker's tasks and disks in the node's health reports."""
+def add_health_sources(health: HealthMonitor, worker: TaskWorker, writers: WriterIndex) -> None:
+    """Include the worker's tasks and disks, and stray writers, in the node's health reports."""
+
+    async def check_writers() -> list[NodeProblem]:
+        return list_stray_writers(writers, worker.list_ended_container_ids())
+
+    health.add_check("the volumes' writers", check_writers)
     health.add_pending_source("the tasks", worker.has_unreported_tasks)
     health.add_pending_source("the disks", worker.disk_monitor.is_overdue)
     health.add_problem_source("the disks' writes", worker.disk_monitor.list_problems)
@@ -75,7 +83,7 @@ def _create(context: NodeContext) -> Hooks:
     )
     context.add(worker.log_publisher)
     health = context.get(HealthMonitor)
-    add_health_sources(health, worker)
+    add_health_sources(health, worker, containers.store.writers)
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
     check_networks = partial(
         check_disconnected_tasks, worker.list_running_tasks, containers.store.all

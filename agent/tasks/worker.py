@@ -50,6 +50,7 @@ from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedTask
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.api.wire_version import VERSION
@@ -121,6 +122,7 @@ class TaskWorker:
         )
         self._controller_env = ControllerEnv(
             executor=env.executor,
+            clock=env.clock,
             files=env.files,
             sockets=env.sockets,
             credentials=self._credentials,
@@ -166,6 +168,16 @@ class TaskWorker:
             and runner.task.DesiredState <= TaskState.COMPLETE
             and (container_id := runner.container_id)
         ]
+
+    def list_ended_container_ids(self) -> set[str]:
+        """Return the containers of ended tasks whose data has a home."""
+        return {
+            container_id
+            for runner in self._runners.values()
+            if is_terminal(runner.status.State)
+            and (CLAIMED_VOLUMES_LABEL in runner.task.ServiceLabels or runner.status.UnnamedVolumes)
+            and (container_id := runner.container_id)
+        }
 
     async def run(self) -> None:
         """Resume stored tasks and run new ones, until cancelled."""

@@ -1,54 +1,42 @@
-"""Keep containers outside the swarm from writing to data whose only writer must be a task.
+"""Let a container start only beside the permitted writers of its data.
 
-A task's container lists such volumes and folders in `EXCLUSIVE_LABEL`. The rule has two sides:
-
-- The task does not start beside any container that can write there, now or after the next boot.
-- Beside the running task, no container starts that looks like a second server. Other containers
-  do start, since a shell or a backup script often mounts a volume without `:ro`.
+Every start passes `admit_writer`. The rules are in skep/api/writers.py, and the container store
+indexes the writers that run, or would start at the next boot.
 """
 
 from __future__ import annotations
 
-import posixpath
-from collections.abc import Iterator
+from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
 
-from engine.containers.core.container_state import Status
-from engine.containers.core.restart import should_restart_at_boot
+from msgspec.structs import replace
+
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.owners import COMPOSE_PROJECT_LABEL
-from skep.api.errors import Conflict
-from skep.api.types.claims import EXCLUSIVE_LABEL, describe_data, describe_outside_writer
-
-_COMPOSE_ONE_OFF_LABEL = "com.docker.compose.oneoff"
+from engine.containers.writers import list_writable_mounts, to_writer
+from engine.runtime.core.mount_record import MountRecord
+from skep.api.writers import WriteConflict, WriterKind, find_bound_folder
 
 
-def check_exclusive_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Refuse to start a second writer. The caller holds the container's lock. Errors: Conflict."""
-    if record.is_task:
-        if reason := explain_outside_writer(env, record):
-            raise Conflict(f"the task needs {reason}")
-        return
-    if not (sources := _list_written_sources(record)):
-        return
-    for task in env.store.unfiltered.all():
-        shared = sources & _list_exclusive_sources(task)
-        if not shared or not (task.state.has_process or _is_starting(env, task)):
-            continue
-        if _is_long_lived(record) or (record.path, record.args) == (task.path, task.args):
-            raise Conflict(
-                f"{describe_data(min(shared))} allows one writer, and the task {task.name} writes "
-                "to it: mount it read-only, or remove the task's service first"
-            )
+async def with_real_paths(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
+    """Return the record with the data that its mounts really lead to, in `real_paths`."""
+    mounts = list_writable_mounts(record)
+    folders = {mount.destination: path for mount in mounts if (path := _find_folder(env, mount))}
+    if not folders:
+        return record
+    resolved = await env.files.resolve_paths([*folders.values()])
+    real_paths = {target: _to_location(env, resolved[path]) for target, path in folders.items()}
+    return replace(record, real_paths=real_paths)
 
 
-def explain_outside_writer(env: ContainersEnv, task: ContainerRecord) -> str:
-    """Describe the data and the container that keep a task from starting; "" if there is none."""
-    if sources := _list_exclusive_sources(task):
-        for record, written in _iter_outside_containers(env):
-            if sources & written and (_may_run(record) or _is_starting(env, record)):
-                return describe_outside_writer(min(sources & written), record.name)
-    return ""
+def admit_writer(env: ContainersEnv, record: ContainerRecord) -> AbstractContextManager[None]:
+    """Reserve a container's data until the store shows it as running. Errors: SecondWriter."""
+    return env.store.writers.admit(to_writer(record)) if record.mounts else nullcontext()
+
+
+async def find_write_conflict(env: ContainersEnv, record: ContainerRecord) -> WriteConflict | None:
+    """Return the conflict for which a container's start would be refused now, if any."""
+    return env.store.writers.find_conflict(to_writer(await with_real_paths(env, record)))
 
 
 def map_long_lived_writers(env: ContainersEnv) -> dict[str, str]:
@@ -57,51 +45,23 @@ def map_long_lived_writers(env: ContainersEnv) -> dict[str, str]:
     Short-lived containers are left out, since the result would soon be stale.
     """
     return {
-        source: record.name
-        for record, written in _iter_outside_containers(env)
-        if _is_long_lived(record) and _may_run(record)
-        for source in written
+        access.source: writer.name
+        for writer in sorted(env.store.writers, key=lambda writer: writer.name)
+        if writer.kind is WriterKind.LONG_LIVED
+        for access in writer.accesses
     }
 
 
-def _iter_outside_containers(env: ContainersEnv) -> Iterator[tuple[ContainerRecord, set[str]]]:
-    records = (record for record in env.store.unfiltered.all() if not record.is_task)
-    return ((record, _list_written_sources(record)) for record in records)
+def _find_folder(env: ContainersEnv, mount: MountRecord) -> str:
+    if mount.kind == "bind":
+        return mount.source
+    volume = env.volumes.store.unfiltered.find(mount.volume)
+    return find_bound_folder(volume.options) if volume and volume.is_local else ""
 
 
-def _list_written_sources(record: ContainerRecord) -> set[str]:
-    return {
-        mount.volume or posixpath.normpath(mount.source)
-        for mount in record.mounts
-        if mount.kind in ("volume", "bind") and not mount.read_only
-    }
-
-
-def _list_exclusive_sources(record: ContainerRecord) -> set[str]:
-    text = (record.config.Labels or {}).get(EXCLUSIVE_LABEL, "") if record.is_task else ""
-    return set(text.split(",")) if text else set()
-
-
-def _may_run(record: ContainerRecord) -> bool:
-    """Return whether a container runs, or its restart policy starts it at the next boot."""
-    return record.state.is_running or (
-        record.state.status is Status.EXITED
-        and should_restart_at_boot(
-            record.host_config.RestartPolicy,
-            exit_code=record.state.exit_code,
-            failures=1,
-            stop_requested=record.stopped_by_user,
-        )
-    )
-
-
-def _is_starting(env: ContainersEnv, record: ContainerRecord) -> bool:
-    """Return whether a start may be in progress: it holds the lock until the record shows it."""
-    return env.tracker.get_or_create(record.id).lock.locked()
-
-
-def _is_long_lived(record: ContainerRecord) -> bool:
-    """Return whether a container has a restart policy, or is a service of a Compose project."""
-    labels = record.config.Labels or {}
-    is_service = COMPOSE_PROJECT_LABEL in labels and labels.get(_COMPOSE_ONE_OFF_LABEL) != "True"
-    return is_service or record.host_config.RestartPolicy.Name not in ("", "no")
+def _to_location(env: ContainersEnv, path: str) -> str:
+    """Return `VOLUME/SUBPATH` for a path in a volume's directory, and any other path as it is."""
+    parent, separator, subpath = f"{path}/".partition("/_data/")
+    name = parent.rpartition("/")[2]
+    is_volume = separator and name and env.volumes.disk.mountpoint(name).parent == Path(parent)
+    return f"{name}/{subpath}" if is_volume else path

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +17,7 @@ from engine.containers.core.health import HealthState, build_probe
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
-from engine.containers.exclusive_mounts import check_exclusive_mounts
+from engine.containers.exclusive_mounts import admit_writer, with_real_paths
 from engine.containers.mounts import get_mount_label, prepare_mounts
 from engine.containers.oci_spec import (
     MountedRootfs,
@@ -57,18 +57,21 @@ async def launch(
     if tracked.teardown is not None:
         await asyncio.shield(tracked.teardown)
         tracked.teardown = None
-    try:
-        for check in env.start_checks.values():
-            check(record)
-        check_exclusive_mounts(env, record)
-        record = await with_apparmor_profile(env, record)
-        sandbox, monitored = await _start_process(env, record, tracked)
-        record = _with_running_state(env, record, sandbox, monitored)
-    except BaseException as error:
-        await run_to_completion(_roll_back(env, record, error))
-        raise
-    tracked.monitored = monitored
-    env.store.set(record)
+    # The reservation also covers a rollback, which may have a process to kill.
+    with ExitStack() as reservation:
+        try:
+            for check in env.start_checks.values():
+                check(record)
+            record = await with_real_paths(env, record)
+            reservation.enter_context(admit_writer(env, record))
+            record = await with_apparmor_profile(env, record)
+            sandbox, monitored = await _start_process(env, record, tracked)
+            record = _with_running_state(env, record, sandbox, monitored)
+        except BaseException as error:
+            await run_to_completion(_roll_back(env, record, error))
+            raise
+        tracked.monitored = monitored
+        env.store.set(record)
     publish_event(env, record, "start")
     # Supervise before saving, so that the exit is handled even if the save fails or is cancelled.
     supervise(env, record.id, monitored)

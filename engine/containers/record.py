@@ -28,7 +28,8 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     `requested_network_mode` holds the original value, which is reported to clients. `is_restricted`
     marks the image as untrusted, because a user restricted by the access policy may have chosen it.
     `task_stack` is the stack in the labels of a task's service. `task_scope` is the scope that the
-    task's owner was in when the container was created.
+    task's owner was in when the container was created. `real_paths` maps the destination of each
+    writable folder to the data that it led to at the last start (see `exclusive_mounts`).
     """
 
     id: str
@@ -66,6 +67,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     mount_label: str = ""
     task_stack: str = ""
     task_scope: str = ""
+    real_paths: dict[str, str] = field(default_factory=dict)
 
     @property
     def stack(self) -> str:

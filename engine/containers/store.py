@@ -8,11 +8,13 @@ import msgspec
 
 from engine.containers.core.container_state import Status
 from engine.containers.record import ContainerRecord
+from engine.containers.writers import may_run, to_writer
 from engine.core.links import parse_links, split_link_name
 from engine.core.owners import Stacks
 from engine.ports.records import RecordChange, Records
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
+from skep.api.writer_index import WriterIndex
 
 
 class NameInUse(Conflict):
@@ -30,6 +32,7 @@ class ContainerStore:
 
     `generation` increases with every change: caches are valid while it is unchanged.
     `on_mounting_change` is called when a container with mounts changes, unless it is a task.
+    `writers` indexes the containers with writable data that run, or would start at the next boot.
     """
 
     def __init__(self, records: Records) -> None:
@@ -38,6 +41,7 @@ class ContainerStore:
         self._names: dict[str, str] = {}
         self._ids_by_stack: dict[str, set[str]] = {}
         self.generation = 0
+        self.writers = WriterIndex()
         self.on_mounting_change: Callable[[], None] = lambda: None
 
     @property
@@ -125,6 +129,10 @@ class ContainerStore:
         """Update a container in memory only; `save` persists it."""
         self.generation += 1
         self._by_id[record.id] = record
+        if record.mounts and may_run(record):
+            self.writers.put(to_writer(record))
+        else:
+            self.writers.discard(record.id)
         self._notify(record)
         if record.stack:  # a container's stack never changes once it is set
             self._ids_by_stack.setdefault(record.stack, set()).add(record.id)
@@ -149,6 +157,7 @@ class ContainerStore:
         """Remove a container from memory and release its name; `drop` deletes its record."""
         self.generation += 1
         record = self._by_id.pop(container_id, None)
+        self.writers.discard(container_id)
         if record is not None:
             self._notify(record)
             self.release_name(record.name, container_id)

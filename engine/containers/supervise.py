@@ -24,6 +24,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove
 from engine.containers.teardown import get_runtime, teardown
 from engine.containers.tracker import RETENTION_S, RecentExit, TrackedContainer
+from engine.containers.writers import to_writer
 from engine.networks.close_sandbox import publish_disconnect_events
 from engine.runtime.ports.runtime import MonitoredProcess, MonitorExit
 from skep.api.errors import Internal, SkepError, Unavailable
@@ -168,6 +169,8 @@ def _apply_exit(
         failures=tracked.failures,
         stop_requested=tracked.stop_requested,
     )
+    # `docker update` can give a task's container a restart policy, but the swarm replaces the task.
+    will_restart = will_restart and not to_writer(record).needs_agent
     state = apply_event(
         record.state,
         LifecycleEvent.BACK_OFF if will_restart else LifecycleEvent.EXIT,

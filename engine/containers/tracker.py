@@ -12,6 +12,7 @@ import structlog
 from msgspec import Struct
 
 from engine.containers.record import ContainerRecord
+from engine.containers.task_restart import RestartChannel
 from engine.logs.ports import LogConnection, LogCursor
 from engine.runtime.ports.host import CounterFiles, StatsFiles, StatsTarget
 from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
@@ -141,6 +142,7 @@ class TrackedContainer:
     readers:           clients that are still reading the process's output.
     launching:         a future that is pending while the process is being created and started.
     commit_started_s:  when `docker commit` paused the container; None outside a commit.
+    restart_channel:   leads to the agent, while it watches the container of a running task.
     """
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -165,6 +167,7 @@ class TrackedContainer:
     readers: set[asyncio.Future[None]] = field(default_factory=set)
     launching: asyncio.Future[None] | None = None
     commit_started_s: float | None = None
+    restart_channel: RestartChannel | None = None
 
     def cancel_restart_task(self) -> None:
         """Cancel the restart that the restart policy scheduled, if any."""

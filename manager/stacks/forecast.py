@@ -31,6 +31,7 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.core.exited_servers import has_exited_server, list_completed_tasks
 from manager.stacks.core.restores import find_awaited_dump, list_awaited_dumps
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
+from manager.stacks.writers import check_writers
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import node_volume_id
 from manager.state.objects.service import Service
@@ -55,6 +56,8 @@ _SHARED_WRITE_CAVEAT: Final = "only if two tasks may write there at once (never 
 def forecast_changes(changeset: Changeset) -> list[StackChange]:
     """Return the changes, with a task forecast added to each service change."""
     tx = changeset.tx
+    if not changeset.errors:  # a service that was rejected still has its old spec
+        check_writers(changeset)
     forecasts = _simulate_scheduling(changeset)
     changeset.hazards += list_downtime_hazards(changeset, forecasts)
     if changeset.defaults.includes(CAREFUL_PLANS):

@@ -9,8 +9,10 @@ from dataclasses import dataclass, field
 from agent.executor.core.task_files import TaskFileMount
 from agent.executor.core.task_to_container import TaskContainer
 from agent.executor.interface import ExitStatus, RunningContainer
+from engine.containers.task_restart import RestartChannel
 from skep.api.errors import NoSuchContainer, SkepError
 from skep.api.types.assignments import Confinement
+from skep.api.writers import WriteConflict
 
 
 @dataclass
@@ -108,8 +110,13 @@ class FakeExecutor:
         )
         return container.name
 
-    async def wait_sole_writer(self, container_id: str, set_notice: Callable[[str], None]) -> None:
-        """Return at once: there are no containers outside the swarm."""
+    async def find_write_conflict(self, container_id: str) -> WriteConflict | None:
+        """Return the conflict with another writer that keeps the container from starting."""
+        return None
+
+    def open_restart_channel(self, container_id: str) -> RestartChannel:
+        """Receive the next `docker restart` of the container, if its data is guarded."""
+        return RestartChannel()
 
     async def start(self, container_id: str) -> None:
         """Count the start."""

@@ -326,6 +326,10 @@ class _Files:
     async def is_directory(self, path: str) -> bool:
         return path in self.present
 
+    async def resolve_paths(self, paths: Sequence[str]) -> dict[str, str]:
+        """Map each host path to its real path, without symbolic links."""
+        return {path: path for path in paths}
+
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         return {path: self.sockets[path] for path in paths if path in self.sockets}
 

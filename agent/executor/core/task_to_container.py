@@ -20,7 +20,6 @@ from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
-from skep.api.types.claims import EXCLUSIVE_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
@@ -29,6 +28,7 @@ from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.api.types.runs import ONE_OFF_LABEL
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import READY_PORT_LABEL
+from skep.api.writers import select_writer_labels
 from skep.process.times import SECOND_NS
 
 LABEL_PREFIX = "com.docker.swarm."
@@ -172,9 +172,7 @@ def _build_labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
         "service.name": task.ServiceName,
     }
     labels = {**spec.Labels, **{LABEL_PREFIX + name: value for name, value in task_labels.items()}}
-    if sources := task.ServiceLabels.get(EXCLUSIVE_LABEL):
-        labels[EXCLUSIVE_LABEL] = sources
-    return labels
+    return labels | select_writer_labels(task.ServiceLabels)
 
 
 def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:

@@ -86,6 +86,10 @@ class DiskContainerFiles:
         """Return whether a host path is a directory."""
         return await asyncio.to_thread(os.path.isdir, path)
 
+    async def resolve_paths(self, paths: Sequence[str]) -> dict[str, str]:
+        """Map each host path to its real path, without symbolic links."""
+        return await asyncio.to_thread(lambda: {path: os.path.realpath(path) for path in paths})
+
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         """Map each host path that resolves to a socket to its real path."""
         return await asyncio.to_thread(

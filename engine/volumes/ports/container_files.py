@@ -43,6 +43,9 @@ class ContainerFiles(Protocol):
     async def is_directory(self, path: str) -> bool:
         """Return whether a host path is a directory."""
 
+    async def resolve_paths(self, paths: Sequence[str]) -> dict[str, str]:
+        """Map each host path to its real path, without symbolic links."""
+
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         """Return the real path of each host path that resolves to a socket."""
 

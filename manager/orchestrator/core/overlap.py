@@ -26,7 +26,7 @@ from manager.orchestrator.claims.core.consumers import (
     needs_claim,
 )
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.claims.core.mounts import DataKind, DataMount
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount, list_data_mounts
 from manager.orchestrator.core.defaults import DEFAULT_UPDATE, update_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
@@ -39,6 +39,7 @@ from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from manager.state.queries.stacks import has_stack_default, list_services
 from skep.api.behavior_changes import SAFE_UPDATES
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.databases import is_database
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
@@ -189,20 +190,32 @@ def iter_exclusive_sources(state: State, service: Service, slot: VolumeConsumer)
         return
     for mount in slot.mounts:
         is_pinned = needs_claim(state, slot, mount) or find_mount_claims(state, slot, mount)
-        if is_pinned and _is_exclusive(state, service, mount):
+        if is_pinned and is_exclusive(state, service, mount):
             yield mount.source
     declared = {mount.source for mount in slot.mounts}
     yield from (c.source for c in list_anonymous_claims(state, slot) if c.source not in declared)
 
 
-def _is_exclusive(state: State, service: Service, mount: DataMount) -> bool:
+def is_exclusive(state: State, service: Service, mount: DataMount) -> bool:
     """Return whether a mount may have only one writer, which is the default assumption."""
     if not mount.is_written or mount.is_shared:
         return False
-    return mount.is_per_slot or not (
+    if mount.is_per_slot or holds_database(service.spec, mount):
+        return True
+    return not (
         has_several_replicas(service.spec)
         or is_scaled_automatically(service.spec)
         or mount.source in find_shared_sources(state, service)
+    )
+
+
+def holds_database(spec: ServiceSpec, mount: DataMount) -> bool:
+    """Return whether a mount that all replicas have in common holds a database's files."""
+    image = spec.TaskTemplate.ContainerSpec.Image if spec.TaskTemplate.ContainerSpec else ""
+    # Replicas with a named volume each keep their databases there.
+    return is_database(image, mount.target) and not any(
+        other.is_per_slot and other.kind is not DataKind.ANONYMOUS
+        for other in list_data_mounts(spec, 1)
     )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
@@ -25,6 +24,7 @@ from manager.services.core.backup_settings import (
 from manager.state.queries.mounts import list_mounts
 from manager.trust.core.checks import get_image
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.databases import is_database
 from skep.api.labels.backups import (
     get_mount_backup_labels,
     list_backup_labels,
@@ -45,12 +45,6 @@ from skep.api.labels.table.backups import (
 )
 from skep.api.types.services import ServiceSpec
 
-_DATABASE_IMAGE: Final = re.compile(
-    r"(?:^|/)(?:postgres(?:ql)?|postgis|pgvector|timescaledb(?:-ha)?|mysql(?:-server)?|mariadb|"
-    r"percona(?:-server)?|mongo(?:db)?|clickhouse-server|cassandra|couchdb|influxdb|neo4j|etcd|"
-    r"elasticsearch|opensearch|cockroach)(?:[:@][^/]*)?$"
-)
-_DATABASE_PATH: Final = re.compile(r"/(?:var/lib/(?:postgresql|mysql)|data/db)(?:/|$)")
 LIVE_COPY_WARNING: Final = (
     "a copy of a running database's files may be unusable: add the labels "
     f"{BACKUP_DUMP} and {BACKUP_LOAD}, or {BACKUP_STOP}=true"
@@ -197,7 +191,10 @@ def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) ->
     if (
         settings.copies_live_files
         and (settings.schedule or settings.is_on_deploy)
-        and any(mount.is_written and _is_database(mount.spec, mount.target) for mount in mounts)
+        and any(
+            mount.is_written and is_database(get_image(mount.spec), mount.target)
+            for mount in mounts
+        )
     ):
         yield LIVE_COPY_WARNING
     if settings.has_commands and mounts[0].is_job:
@@ -213,10 +210,8 @@ def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) ->
 def is_database_of(slot: VolumeConsumer, volume: str) -> bool:
     """Return whether a slot writes to a volume, and its image or the path suggests a database."""
     return any(
-        mount.source == volume and mount.is_written and _is_database(slot.spec, mount.target)
+        mount.source == volume
+        and mount.is_written
+        and is_database(get_image(slot.spec), mount.target)
         for mount in slot.mounts
     )
-
-
-def _is_database(spec: ServiceSpec, target: str) -> bool:
-    return bool(_DATABASE_IMAGE.search(get_image(spec)) or _DATABASE_PATH.match(target))

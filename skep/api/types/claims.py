@@ -22,6 +22,12 @@ KEEPS_ANONYMOUS_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
 EXCLUSIVE_LABEL: Final = "internal.skep.exclusive-mounts"
 """A label of a task and its container: the mount sources that allow one writer, with commas."""
 
+SINGLE_LABEL: Final = "internal.skep.single-task-mounts"
+"""Like `EXCLUSIVE_LABEL`, but containers outside the swarm may write there too."""
+
+PRIVATE_LABEL: Final = "internal.skep.private-mounts"
+"""A label of a task and its container: the mount sources that no other stack may write to."""
+
 WARNING_HEADER: Final = "Skep-Warning"
 """The response header for warnings about moving or releasing a claim, as percent-encoded lines."""
 
@@ -34,7 +40,7 @@ class VolumeUse(StrEnum):
     REMOTE = "remote"
     """All nodes access the same remote storage."""
     SHARED = "shared"
-    """The volume is pinned to a node; during an update, old and new tasks may both write to it."""
+    """The volume is pinned to a node, and several tasks may write to it, also of other stacks."""
 
 
 class ClaimState(StrEnum):

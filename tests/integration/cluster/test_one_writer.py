@@ -1,4 +1,4 @@
-"""A database's task and a container outside the swarm never run as two servers on one volume."""
+"""A database's volume never gets a second server, whichever way a container starts."""
 
 from __future__ import annotations
 
@@ -130,6 +130,37 @@ def test_second_server_is_refused_beside_the_task_but_tools_run(host, stack_args
     run_container(host, "backup", _COMPOSE, "--restart=always", mode="ro")
     run_container(host, "shell")
     assert run_skep(host, "run", "notes_db", "touch", "/data/one-off")[0] == 0
+
+
+def test_restart_keeps_the_task_and_an_ended_task_stays_down(host, stack_args) -> None:
+    host.skep("stack", "deploy", *stack_args)
+    (task,) = running_tasks(host, "notes_db")
+    container = task["Status"]["ContainerStatus"]["ContainerID"]
+
+    host.docker("restart", container)
+    host.docker("exec", "-d", container, "httpd", "-f", "-h", "/data")
+
+    fetch = "notes_db", "timeout", "5", "wget", "-qO-", "http://db/starts"
+    wait_until(lambda: "task\ntask\n" in run_skep(host, "run", *fetch)[1], "the server's answer")
+    assert [other["ID"] for other in tasks(host, "notes_db")] == [task["ID"]]
+    host.docker("stop", container)
+    for command in ("start", "restart"):
+        assert "second writer" in host.docker(command, container, check=False).stderr
+    wait_until(lambda: count_starts(host) == 3, "the replacement")
+    assert len(host.docker("ps", "-q", "--filter=volume=notes_pg").stdout.split()) == 1
+
+
+def test_second_server_is_refused_by_any_name_of_the_data(host, stack_args, tmp_path) -> None:
+    host.skep("stack", "deploy", *stack_args)
+    (tmp_path / "link").symlink_to(host.get("/volumes/notes_pg")["Mountpoint"])
+    server = "sh", "-c", "echo task >>/data/starts; exec sleep 100000"
+
+    linked = host.docker("run", "-d", f"-v{tmp_path}/link:/data", "busybox", *server, check=False)
+    code, output = run_skep(host, "run", "notes_db", *server)
+
+    assert "notes_pg allows one writer" in linked.stderr
+    assert "the volume notes_pg, to which notes_db.1" in output
+    assert (code != 0, count_starts(host)) == (True, 1)
 
 
 def test_stateful_service_of_0_3_starts_beside_a_container(host) -> None:

@@ -12,8 +12,17 @@ from dataclasses import dataclass, field
 
 from agent.executor.core.task_to_container import LABEL_PREFIX, TaskContainer
 from agent.executor.interface import ExitStatus, RunningContainer
+from engine.containers.task_restart import RestartChannel
 from skep.api.errors import NoSuchContainer, NotFound
 from skep.api.types.node_volumes import ReportedVolume
+from skep.api.writer_index import WriterIndex
+from skep.api.writers import (
+    WriteConflict,
+    Writer,
+    build_accesses,
+    check_manual_start,
+    iter_writable_mounts,
+)
 from skep.process.notifier import Notifier
 from tests.sim.cluster.disk import Disk
 from tests.sim.cluster.scheduler import Process
@@ -41,6 +50,7 @@ class Container:
     is_healthy: bool = False
     was_stopped: bool = False
     exit: ExitStatus | None = None
+    restart_channel: RestartChannel | None = None
 
     def __repr__(self) -> str:
         return f"{self.spec.name} ({self.image})"
@@ -62,6 +72,20 @@ class Container:
         mounts = self.spec.request.HostConfig.Mounts or ()
         return [mount.Source for mount in mounts if mount.Type == "volume" and mount.Source]
 
+    @property
+    def writer(self) -> Writer:
+        request = self.spec.request
+        mounts = iter_writable_mounts(request.HostConfig.Mounts or ())
+        return Writer(
+            id=self.spec.name,
+            name=self.spec.name,
+            stack=self.spec.stack,
+            service=self.service,
+            image=self.image,
+            command=tuple(request.Cmd or ()),
+            accesses=build_accesses(self.image, mounts, request.Labels),
+        )
+
 
 class SimulatedEngine:
     """Implements `Executor`. A container's id is its name.
@@ -74,6 +98,7 @@ class SimulatedEngine:
         self.volumes: dict[str, Volume] = {}
         self.images: set[str] = set()
         self.volumes_changed = Notifier()
+        self.writers = WriterIndex()
         self._kernel = kernel
         self._disk = disk
         self._on_change = on_change
@@ -90,12 +115,36 @@ class SimulatedEngine:
         if container.is_running:
             container.is_running = container.is_healthy = False
             container.exit = ExitStatus(code)
+            self.writers.discard(container.spec.name)
             self._changed.notify()
             self._on_change(container)
 
     def lose_power(self) -> None:
         for container in self.list_running():
             self.end(container, _UNKNOWN_EXIT_CODE)
+
+    def start_daemon(self) -> None:
+        """Forget the starts and restarts that the last daemon had in progress."""
+        self.writers = WriterIndex(container.writer for container in self.list_running())
+        for container in self.containers.values():
+            container.restart_channel = None
+
+    async def start_by_hand(self, container: Container) -> None:
+        """Act as `docker start`. Errors: SkepError."""
+        check_manual_start(container.writer)
+        await self.start(container.spec.name)
+
+    async def restart_by_hand(self, container: Container) -> None:
+        """Act as `docker restart` of a task with guarded data. Errors: SkepError."""
+
+        async def stop() -> None:
+            self.end(container, 0)
+
+        if container.restart_channel and container.restart_channel.is_open:
+            with self.writers.admit(container.writer):
+                await container.restart_channel.request(stop)
+        else:
+            await self.start_by_hand(container)
 
     # Implementation of `Executor`
 
@@ -130,15 +179,21 @@ class SimulatedEngine:
             self.volumes_changed.notify()
         return container.name
 
-    async def wait_sole_writer(self, *_arguments) -> None:
-        pass
+    async def find_write_conflict(self, container_id: str) -> WriteConflict | None:
+        return self.writers.find_conflict(self._get(container_id).writer)
+
+    def open_restart_channel(self, container_id: str) -> RestartChannel:
+        channel = self._get(container_id).restart_channel = RestartChannel()
+        return channel
 
     async def start(self, container_id: str) -> None:
         if self._get(container_id).is_running:
             return
-        await self._pause(_MAX_START_S)
-        await self._disk.write()
-        container = self._get(container_id)
+        with self.writers.admit(self._get(container_id).writer):
+            await self._pause(_MAX_START_S)
+            await self._disk.write()
+            container = self._get(container_id)
+            self.writers.put(container.writer)
         request = container.spec.request
         container.is_running, container.is_healthy = True, not request.Healthcheck
         if container.image.startswith(CRASHING):

@@ -111,7 +111,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
     )
     worker = TaskWorker(env)
     context.add(worker.log_publisher)
-    tasks.add_health_sources(context.get(HealthMonitor), worker)
+    tasks.add_health_sources(context.get(HealthMonitor), worker, machine.engine.writers)
     return tasks.build_hooks(worker)
 
 

@@ -131,6 +131,7 @@ class Machine:
     def start_daemon(self) -> None:
         """Start the daemon, unless it runs or the machine is off."""
         if self.has_power and not (self.daemon and self.daemon.process.is_alive):
+            self.engine.start_daemon()
             self.daemon = SimulatedDaemon(self)
             self.daemon.process.on_exit.append(self._terminate_manager)
 

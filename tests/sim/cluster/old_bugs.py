@@ -63,6 +63,12 @@ OLD_BUGS = {
         "return valid_from <=",
         "return True or valid_from <=",
     ),
+    # A node compared a task only with containers outside the swarm.
+    "second-writer": OldBug(
+        "skep/api/writers.py",
+        "    if writer.service == rival.service:\n",
+        "    return True\n    if writer.service == rival.service:\n",
+    ),
 }
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from enum import StrEnum
@@ -9,7 +10,7 @@ from enum import StrEnum
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.machine import Machine
-from tests.sim.cluster.shop import CACHE, DATABASE, MIGRATION, PORT, WEB
+from tests.sim.cluster.shop import CACHE, DATA, DATABASE, MIGRATION, PORT, WEB
 
 # A leader notices a lost node within three heartbeats of 5 s, and their jitter.
 _NOTICE_S = 20.0
@@ -19,6 +20,7 @@ class Rule(StrEnum):
     """The rules' names. `status.py`, `disk_rules.py` and `convergence.py` check some of them."""
 
     ONE_WRITER = "a database has one writer"
+    PERMITTED_WRITERS = "a volume never has two writers outside a permitted set"
     DATA_STAYS = "a database starts only with all its data"
     DATABASE_STAYS = "only a drain of its node stops a database"
     RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
@@ -42,10 +44,12 @@ class Oracle:
     """Watches the containers, and ends the run when one of `rules` is broken.
 
     drained:  the machines that the user has ever tried to drain.
+    permitted_writers:  by volume, how many containers of each service may write together.
     """
 
     def __init__(self, cluster: Cluster, rules: Collection[Rule] = DEFAULT_RULES) -> None:
         self.drained: list[Machine] = []
+        self.permitted_writers = {DATA: Counter([DATABASE])}
         self._cluster = cluster
         self._rules = rules
         self._suspended = set(_TEMPORARY_RULES)
@@ -84,7 +88,14 @@ class Oracle:
             rule = Rule.ONE_WRITER if service == DATABASE else Rule.ONE_MIGRATION
             self.report(rule, f"these containers run: {running}")
         for volume in container.volumes:
+            self._check_writers(machine, volume)
             self._record_write(machine, container, volume)
+
+    def _check_writers(self, machine: Machine, volume: str) -> None:
+        writers = [c for c in machine.engine.list_running() if volume in c.volumes]
+        permitted = self.permitted_writers.get(volume)
+        if permitted and len(writers) > 1 and not Counter(c.service for c in writers) <= permitted:
+            self.report(Rule.PERMITTED_WRITERS, f"{writers} write to {volume} on {machine}")
 
     def _record_write(self, machine: Machine, container: Container, volume: str) -> None:
         last_machine, last_writer = self._last_writers.get(volume, (machine, container))

@@ -15,6 +15,7 @@ from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
+from tests.sim.cluster.second_writers import MISTAKES, remove_second_service
 from tests.sim.cluster.shop import DATABASE, MIGRATION, Shop
 from tests.sim.cluster.status import check_recovery, watch_status
 from tests.sim.cluster.world import World
@@ -53,7 +54,7 @@ class Schedule:
         self._shop = Shop(self._cluster)
         self._oracle = Oracle(self._cluster, rules)
         self._drained: list[Machine] = []
-        self._has_broken_release = False
+        self._has_broken_release = self._may_have_second_service = False
 
     async def run(self) -> None:
         pace = {} if self._random.random() < _DEFAULT_RAFT_SHARE else _SLOW_RAFT
@@ -114,6 +115,9 @@ class Schedule:
                     duration_s = random.choice(_FAULT_DURATIONS_S)
                     group.create_task(self._strike(random.choice(kinds), duration_s))
                 await asyncio.sleep(random.expovariate(1 / random.choice((0.05, 2, 8))))
+        if self._may_have_second_service:
+            self._may_have_second_service = False
+            await remove_second_service(self._cluster)
         while self._drained:
             await self._repeat_until_done(self._drained.pop(), Availability="active")
         await check_recovery(
@@ -143,15 +147,22 @@ class Schedule:
             self._change_role,
             self._rotate_ca,
             self._switch_wireguard,
+            self._provoke_second_writer,
         )
         try:
-            await random.choices(commands, weights=(5, 2, 1, 2, 2, 2, 1, 1))[0]()
+            await random.choices(commands, weights=(5, 2, 1, 2, 2, 2, 1, 1, 4))[0]()
         except ApiError as error:
             self._trace.add("user", "is refused", str(error))
 
     async def _deploy_broken_release(self) -> None:
         self._has_broken_release = True
         await self._shop.deploy(self._random.choice((CRASHING, MISSING)))
+
+    async def _provoke_second_writer(self) -> None:
+        self._may_have_second_service = True
+        for mistake in self._random.sample(MISTAKES, 2):
+            with suppress(ApiError):
+                await mistake(self._cluster)
 
     async def _drain(self) -> None:
         self._drained.append(machine := self._random.choice(self._cluster.machines))

@@ -9,6 +9,7 @@ from tests.sim.cluster.machine import Machine
 WEB, DATABASE, MIGRATION, EXPORTER = "shop_web", "shop_db", "shop_migrate", "shop_exporter"
 CACHE = "cache"
 """A service that `docker service create` has made. It has a volume, but no home."""
+DATA = "shop_data"
 PORT = 80
 SECRET = "api_key"
 _LABELS = {NAMESPACE_LABEL: "shop"}
@@ -47,7 +48,7 @@ def _build_stack(image: str, replicas: int, migration_s: float) -> dict:
         _build_service(
             DATABASE,
             {"Replicated": {"Replicas": 1}},
-            {"Image": "db:1", "Mounts": _mount("shop_data")},
+            {"Image": "db:1", "Mounts": _mount(DATA)},
             {"skep.stateful": "true"},
         ),
         _build_service(

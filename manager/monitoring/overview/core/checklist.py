@@ -44,6 +44,7 @@ from manager.monitoring.overview.core.running_tasks import (
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.monitoring.overview.core.silence import SilentNodes
 from manager.monitoring.overview.core.tasks import check_tasks
+from manager.orchestrator.claims.core.findings import check_writers
 from manager.orchestrator.data_loss.core.hazards import check_stranded_data
 from manager.overload.core.lag import check_evictions, check_overload
 from manager.reporting.finding import FindingCheck, FindingSubject
@@ -114,6 +115,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "signed images", partial(check_trust, view, observed.registry_mirrors, now_ns)
     yield "local images", partial(check_local_images, view, now_ns)
     yield "volumes", partial(check_stranded_data, view)
+    yield "volumes", partial(check_writers, view)
     yield "backups", partial(check_data, view, now_ns)
     yield from observed.secret_checks(view, now_ns)
     may_read_messages = observed.has_cluster_wide_access

@@ -10,6 +10,7 @@ from functools import partial
 
 from manager.orchestrator.claims.core.consumers import (
     State,
+    VolumeConsumer,
     get_service_consumer,
     iter_services_sharing_mount,
     may_have_claims,
@@ -18,7 +19,11 @@ from manager.orchestrator.claims.core.hazards import build_data_hazard, iter_haz
 from manager.orchestrator.claims.core.labels import list_slot_volumes
 from manager.orchestrator.claims.core.mounts import DataKind
 from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies
-from manager.orchestrator.core.overlap import find_exclusive_source, has_several_replicas
+from manager.orchestrator.core.overlap import (
+    find_exclusive_source,
+    has_several_replicas,
+    iter_exclusive_sources,
+)
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.stacks import list_revisions
@@ -76,14 +81,35 @@ def _may_have_several_slots(spec: ServiceSpec) -> bool:
     return (replicas or 0) > 1 or any(key.startswith(AUTOSCALING.prefix) for key in spec.Labels)
 
 
+def explain_database_replicas(
+    state: State, service: Service, slot: VolumeConsumer
+) -> tuple[str, str] | None:
+    """Return the risk and its remedy, if several replicas would run on one database's files."""
+    if not _is_multi_replica(service.spec):
+        return None
+    sources = {*iter_exclusive_sources(state, service, slot)}
+    mounts = (m for m in slot.mounts if m.source in sources and not m.is_per_slot)
+    if (mount := next(mounts, None)) is None:
+        return None
+    return _describe_replicas(mount.source), (
+        "keep one replica, or give each its own data, with {{.Task.Slot}} in the name"
+    )
+
+
+def _describe_replicas(source: str) -> str:
+    return f"its replicas would all write to {describe_data(source)}, which destroys a database"
+
+
 def check_write_hazards(state: State, old: Service, new: Service) -> list[Hazard]:
     """Return a hazard if an update lets several replicas write to data that had one writer.
 
-    Errors:  InvalidSpec if the service looks like a database (dependents but no dependencies).
+    Errors:  InvalidSpec for a database, or a backend with dependents but no dependencies.
     """
     if not _is_multi_replica(new.spec) or _is_multi_replica(old.spec):
         return []
     source, consumer = find_exclusive_source(state, old), get_service_consumer(state, new)
+    if consumer and (refusal := explain_database_replicas(state, new, consumer)):
+        raise InvalidSpec(": ".join(refusal))
     mounts = [] if consumer is None else consumer.in_slot(2).mounts
     mount = next((m for m in mounts if m.source == source and m.is_written), None)
     if mount is None or mount.is_shared:
@@ -93,7 +119,7 @@ def check_write_hazards(state: State, old: Service, new: Service) -> list[Hazard
     past_versions = filter(None, (revision.snapshot.services.get(name) for revision in revisions))
     if any(_is_multi_replica(saved.spec) for saved in past_versions):
         return []
-    message = f"its replicas would all write to {describe_data(source)}, which destroys a database"
+    message = _describe_replicas(source)
     is_volume = mount.kind is DataKind.VOLUME
     remedy = (
         "keep one replica; or, if that is safe, as for uploads, give the volume the label "
@@ -101,9 +127,9 @@ def check_write_hazards(state: State, old: Service, new: Service) -> list[Hazard
         if is_volume
         else "keep one replica, unless the program expects other writers"
     )
-    is_database = not parse_dependencies(new.spec) and list_dependencies_on(state, new)
-    # Only warn for a bind mount, which has no label to override the check.
-    if revisions and is_database and is_volume:
+    is_backend = not parse_dependencies(new.spec) and list_dependencies_on(state, new)
+    # Only warn for a bind mount, as 0.4.0 did.
+    if revisions and is_backend and is_volume:
         raise InvalidSpec(f"{message}: {remedy}")
     return [build_data_hazard(name, message, remedy)]
 

@@ -48,11 +48,11 @@ from manager.orchestrator.claims.core.labels import (
 from manager.orchestrator.claims.core.mounts import list_data_mounts
 from manager.orchestrator.claims.core.node_choice import choose_group_node, count_tasks
 from manager.orchestrator.claims.core.placement import find_pin
+from manager.orchestrator.claims.core.writers import build_guard_labels, find_task_conflict
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.overlap import (
     get_repository,
     has_several_replicas,
-    iter_exclusive_sources,
 )
 from manager.state.core.additions import FIELDS, KINDS
 from manager.state.core.query import View
@@ -70,7 +70,6 @@ from skep.api.errors import SkepError
 from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
-    EXCLUSIVE_LABEL,
     KEEPS_ANONYMOUS_LABEL,
     format_claim_names,
 )
@@ -133,7 +132,10 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         _reserve(tx, consumer, replace(task, node_id=pinned_id))
         if pinned_id != task.node_id:
             return None
-        labels = _build_claim_labels(tx, consumer) | _build_exclusive_label(tx, consumer, task)
+        # An earlier decision of the same batch may have assigned another writer.
+        if find_pin(tx, consumer).node_id and find_task_conflict(tx, task, consumer, pinned_id):
+            return None
+        labels = _build_claim_labels(tx, consumer) | build_guard_labels(tx, task, consumer)
     if _keeps_anonymous_volumes(tx, consumer):
         labels[KEEPS_ANONYMOUS_LABEL] = ""
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
@@ -218,15 +220,6 @@ def _build_claim_labels(tx: Transaction, consumer: VolumeConsumer) -> dict[str, 
         names = {source: claim.name for claim in reversed(claims) for source in claim.sources}
         labels[CLAIMS_LABEL] = format_claim_names(names)
     return labels
-
-
-def _build_exclusive_label(tx: Transaction, consumer: VolumeConsumer, task: Task) -> dict[str, str]:
-    """Name the data that the node guards against containers outside the swarm."""
-    # Services of 0.3.0 start beside such containers, and a one-off task is a second writer anyway.
-    if not consumer.has_auto_claims or task.one_off is not None:
-        return {}
-    sources = ",".join(iter_exclusive_sources(tx, tx.services.require(task.service_id), consumer))
-    return {EXCLUSIVE_LABEL: sources} if sources else {}
 
 
 def _keeps_anonymous_volumes(tx: Transaction, consumer: VolumeConsumer) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import posixpath
 from enum import Enum
-from typing import Final
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
@@ -12,25 +11,14 @@ from msgspec.structs import replace
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.labels.table.services import SHARED_FOLDERS
 from skep.api.labels.volume_use import get_volume_use
-from skep.api.mount_targets import clean_target
+from skep.api.mount_targets import clean_target, is_system_path
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL, VolumeUse
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
-
-# System paths are never claimed: a service that mounts one wants the local node's version.
-_SYSTEM_TREES: Final = (
-    "/boot", "/dev", "/lib/modules", "/proc", "/run", "/sys", "/var/lock", "/var/run",
-    "/var/lib/docker", "/var/lib/skep", "/var/log/journal", "/usr/share/zoneinfo", "/etc/ssl/certs",
-    "/tmp/.X11-unix",  # noqa: S108 - a socket directory
-)  # fmt: skip
-_SYSTEM_PATHS: Final = frozenset({
-    "/", "/etc", "/usr", "/var", "/var/log", "/tmp", "/var/tmp",  # noqa: S108 - never opened
-    "/etc/group", "/etc/hostname", "/etc/hosts", "/etc/localtime", "/etc/machine-id",
-    "/etc/os-release", "/etc/passwd", "/etc/resolv.conf", "/etc/timezone", "/usr/bin/docker",
-})  # fmt: skip
 
 
 class DataKind(Enum):
@@ -84,15 +72,16 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
     if kind is DataKind.BIND:
         source = clean_target(source) if posixpath.isabs(source) else ""
     # Skip a source that contains a comma, since task labels list sources separated by commas.
-    if not source or "," in source or (kind is DataKind.BIND and _is_system_path(source)):
+    if not source or "," in source or (kind is DataKind.BIND and is_system_path(source)):
         return None
+    target, shared_targets = clean_target(mount.Target), SHARED_FOLDERS.find(spec.Labels) or ()
     return DataMount(
         kind=kind,
         source=source,
-        target=clean_target(mount.Target),
+        target=target,
         is_written=mount.ReadOnly is not True,
         is_per_slot=is_per_slot,
-        is_shared=use is VolumeUse.SHARED,
+        is_shared=use is VolumeUse.SHARED or (kind is DataKind.BIND and target in shared_targets),
     )
 
 
@@ -129,11 +118,3 @@ def _classify(mount: Mount) -> DataKind | None:
     if mount.Source:
         return DataKind.VOLUME
     return None if mount.ReadOnly is True else DataKind.ANONYMOUS
-
-
-def _is_system_path(path: str) -> bool:
-    return (
-        path in _SYSTEM_PATHS
-        or path.endswith((".sock", ".socket"))
-        or any(f"{path}/".startswith(f"{tree}/") for tree in _SYSTEM_TREES)
-    )

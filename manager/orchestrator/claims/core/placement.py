@@ -24,6 +24,7 @@ from manager.orchestrator.claims.core.consumers import (
     may_have_claims,
 )
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
+from manager.orchestrator.claims.core.writers import find_task_conflict
 from manager.scheduler.core.place import NO_NODE
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
@@ -84,7 +85,7 @@ def pin_or_hold(state: State, task: Task) -> Task:
     """Like `pin_to_claim`, but assign no node while another writer may have the data."""
     pinned = pin_to_claim(state, task)
     is_held = pinned is not task and (
-        find_hold(state, list_task_claims(state, task)) or _find_former_writer(state, pinned)
+        find_hold(state, list_task_claims(state, task)) or _explain_other_writer(state, pinned)
     )
     return replace(task, node_id=NO_NODE) if is_held else pinned
 
@@ -107,13 +108,9 @@ def _explain_pinned(
 ) -> str:
     claim, node = pin.claims[0], state.nodes.get(pin.node_id)
     unavailability = _describe_unavailability(node)
-    writer = (
-        None if unavailability else _find_former_writer(state, replace(task, node_id=pin.node_id))
-    )
     if not unavailability and reason == "no suitable node":  # the task was held; no filter ran
-        if writer is None:  # the hold has ended since, so the scheduler is about to decide again
-            return task.status.Err
-        return f"waits for the task {writer.slot_name} to stop, which writes to the same data"
+        # If the hold has ended since, the scheduler is about to decide again.
+        return _explain_other_writer(state, replace(task, node_id=pin.node_id)) or task.status.Err
     data = describe_data(claim.sources[0]) if claim.source or claim.volumes else "its volume"
     cause = unavailability or f"cannot take the task: {reason}"
     message = f"waits for {data} on {get_hostname(state, claim)}, which {cause}"
@@ -255,6 +252,15 @@ def _find_serving_claim_task(state: State, node: Node | None, pin: Pin) -> Task 
         and any(claim.id in claim_ids for claim in list_task_claims(state, task))
     )
     return find_serving_task(state, claim_tasks)
+
+
+def _explain_other_writer(state: State, task: Task) -> str:
+    """Return why a pinned task waits for another writer of its data; "" if it does not."""
+    if (former := _find_former_writer(state, task)) is not None:
+        return f"waits for the task {former.slot_name} to stop, which writes to the same data"
+    consumer = get_task_consumer(state, task)
+    conflict = consumer and find_task_conflict(state, task, consumer, task.node_id)
+    return f"waits for {conflict.describe()}" if conflict else ""
 
 
 def _find_former_writer(state: State, task: Task) -> Task | None:

@@ -22,6 +22,7 @@ from skep.api.labels.value_types import (
     sequence,
     text,
 )
+from skep.api.mount_targets import clean_target
 from skep.api.types.claims import VolumeUse
 from skep.api.types.services import UpdateOrder
 from skep.api.types.tasks import RestartCondition
@@ -273,7 +274,20 @@ VOLUME_USE: Final = Label(
     ),
     is_raw=True,
     help="How a service uses the volume: each node may have its own copy (`cache`), all nodes "
-    "see the same data (`remote`), or two tasks may write to it during an update (`shared`).",
+    "see the same data (`remote`), or several tasks and stacks may write to it (`shared`).",
+)
+SHARED_FOLDERS: Final = Label(
+    name="skep.shared-folders",
+    type=sequence(
+        "paths in the container, such as /media,/downloads",
+        lambda value: tuple(clean_target(match("/.*", p.strip())[0]) for p in value.split(",")),
+    ),
+    topic=DATA,
+    since="0.5.0",
+    access=Access.USER,
+    needs=(Prerequisite("a writable bind mount at each path"),),
+    help="The bind mounts that several tasks and stacks may write to, as `skep.volume=shared` "
+    "declares for a volume. Running tasks keep the value with which they started.",
 )
 VOLUME_CLAIM: Final = Label(
     name="skep.claim",

@@ -1,0 +1,137 @@
+"""Refuse a deploy or a rollback that would give a volume or a folder a second writer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from manager.orchestrator.claims.core.admission import explain_database_replicas
+from manager.orchestrator.claims.core.consumers import list_slots
+from manager.orchestrator.claims.core.hazards import build_data_hazard
+from manager.orchestrator.claims.core.placement import find_pin
+from manager.orchestrator.claims.core.writers import (
+    build_slot,
+    get_data_defaults,
+    hide_rival,
+    to_service_writer,
+    wants_tasks,
+    with_private_data,
+)
+from manager.orchestrator.core.slots import list_eligible_node_ids
+from manager.stacks.changeset import Changeset
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.queries.mounts import list_mounts
+from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.stacks import list_services
+from manager.state.queries.targets import is_live_task
+from skep.api.types.claims import describe_data
+from skep.api.types.stacks import StackDefaults
+from skep.api.types.tasks import TaskState
+from skep.api.writer_index import WriterIndex
+from skep.api.writers import WriteConflict, Writer
+
+
+def check_writers(changeset: Changeset) -> None:
+    """Add an error for each changed service that a node would refuse. Call it after the writes.
+
+    A conflict is only a hazard if the deploy leaves the service alone, or the defaults permit it.
+    """
+    services = [*filter(_may_write, list_services(changeset.tx, changeset.stack))]
+    if not services:
+        return
+    writers = _PlannedWriters(changeset)
+    changed_ids = {*changeset.created_ids, *(watched.id for watched in changeset.watched)}
+    for service in (s for s in services if s.id not in changeset.pruned_ids):
+        slot = build_slot(service, 1, changeset.defaults)
+        refusal = slot and explain_database_replicas(changeset.tx, service, slot)
+        refusal = refusal or writers.explain_conflict(service, is_enforced=True)
+        if refusal and service.id in changed_ids:
+            changeset.errors.append(f"service {service.spec.Name}: {': '.join(refusal)}")
+        elif hazard := refusal or writers.explain_conflict(service, is_enforced=False):
+            changeset.hazards.append(build_data_hazard(service.spec.Name, *hazard))
+
+
+def _may_write(service: Service) -> bool:
+    mounts = list_mounts(service.spec.TaskTemplate)
+    return wants_tasks(service) and any(mount.Source and not mount.ReadOnly for mount in mounts)
+
+
+class _PlannedWriters:
+    """The writers of all services after a deploy: one for each slot that has data of its own."""
+
+    def __init__(self, changeset: Changeset) -> None:
+        self._changeset = changeset
+        self._state = changeset.tx.unfiltered
+        self._slots: dict[str, tuple[Service, int]] = {}
+        self._by_service = {
+            service.id: [*self._iter_writers(service)]
+            for service in filter(_may_write, self._state.services.scan())
+        }
+        self._enforced = WriterIndex(w for writers in self._by_service.values() for w in writers)
+        self._strict = WriterIndex(map(with_private_data, self._enforced))
+
+    def explain_conflict(self, service: Service, *, is_enforced: bool) -> tuple[str, str] | None:
+        """Return a service's conflict with another service, and the remedy.
+
+        is_enforced:  skip the conflicts that older defaults permit.
+        """
+        for writer in self._by_service[service.id]:
+            conflicts = (
+                self._enforced.iter_conflicts(writer)
+                if is_enforced
+                else self._strict.iter_conflicts(with_private_data(writer))
+            )
+            for conflict in filter(self._may_meet, conflicts):
+                data = describe_data(conflict.access.source)
+                rival = hide_rival(self._changeset.tx, conflict).rival
+                return f"it would write to {data} beside {rival.name}", conflict.suggest_remedy()
+        return None
+
+    def _iter_writers(self, service: Service) -> Iterator[Writer]:
+        defaults = self._get_defaults(service)
+        first = build_slot(service, 1, defaults)
+        for number in [slot.slot for slot in list_slots(self._state, first)] if first else [1]:
+            key = f"{service.id}.{number}"
+            self._slots[key] = service, number
+            yield replace(to_service_writer(self._state, service, number, defaults), id=key)
+
+    def _may_meet(self, conflict: WriteConflict) -> bool:
+        """Return whether the two services of a conflict can get the same copy of the data."""
+        service, slot = self._slots[conflict.writer.id]
+        rival, rival_slot = self._slots[conflict.rival.id]
+        location, stack = conflict.access.location, self._changeset.stack
+        # Under an access policy, two scopes may each have a volume of one name.
+        is_same_data = location.startswith("/") or may_use_volume(
+            self._state, stack, conflict.access.source, get_owner(rival)
+        )
+        if rival.id == service.id or not is_same_data:
+            return False
+        # A rival that only waits for this service's data must not block this service's deploys.
+        if self._has_placed_task(service) and self._is_waiting(rival):
+            return False
+        return bool(self._list_node_ids(service, slot) & self._list_node_ids(rival, rival_slot))
+
+    def _has_placed_task(self, service: Service) -> bool:
+        tasks = self._state.tasks.by(service=service.id)
+        return any(task.status.State > TaskState.PENDING for task in tasks)
+
+    def _is_waiting(self, service: Service) -> bool:
+        tasks = self._state.tasks.by(service=service.id)
+        return not any(
+            task.status.State is TaskState.RUNNING for task in filter(is_live_task, tasks)
+        ) and any(task.status.State in (TaskState.PENDING, TaskState.STARTING) for task in tasks)
+
+    def _list_node_ids(self, service: Service, number: int) -> set[str]:
+        slot = build_slot(service, number, self._get_defaults(service))
+        home_id = find_pin(self._state, slot).node_id if slot else ""
+        return {home_id} if home_id else {*list_eligible_node_ids(self._state, service)}
+
+    def _get_defaults(self, service: Service) -> StackDefaults:
+        stack, changeset = get_owner(service), self._changeset
+        return (
+            changeset.defaults
+            if stack == changeset.stack
+            else get_data_defaults(self._state, stack)
+        )
