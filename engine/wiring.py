@@ -231,6 +231,7 @@ async def _create_engine(
     had_json_logs = (current.data_root / JSON_LOGS_DIRECTORY / JSON_LOGS_MARKER).exists()
     if current.json_log_files or current.docker_paths or had_json_logs:
         await docker_files.set_up(containers_env, resources)
+    events.find_scope = containers_env.scopes.find_stack_scope
     images.store.has_policy = lambda: containers_env.scopes.get_index() is not None
     build_env = create_build_env(containers_env, resources, records)
     system = SystemEnv(

@@ -1,4 +1,4 @@
-"""The node's part of `skep volume ls` and `skep volume prune`. Managers call it by tunnel."""
+"""The node's part of `skep volume ls`, `prune` and `rm`. Managers call it by tunnel."""
 
 from __future__ import annotations
 
@@ -38,6 +38,28 @@ async def post_node_volumes_prune(request: Request, env: Volumes, query: Query) 
     volume = env.store.find(name)
     annotate(request.scope, name=name, stack=volume.stack if volume else "")
     await remove(env, name, check=_require_kept_copy)
+    return JsonResponse([name])
+
+
+@router.post(
+    "/skep/volumes/remove",
+    openapi_extra=describe(
+        list[str],
+        query={"name": (str, "The volume."), "created": (str, "Its `CreatedAt`, as listed.")},
+    ),
+)
+async def post_node_volume_removal(request: Request, env: Volumes, query: Query) -> JsonResponse:
+    """Delete a listed volume, unless another has taken its name, and return its name."""
+    if not (name := query.text("name")):
+        raise InvalidArgument("the parameter name is missing")
+    volume = env.store.find(name)
+    annotate(request.scope, name=name, stack=volume.stack if volume else "")
+
+    def check(record: VolumeRecord) -> None:
+        if record.created != query.text("created"):
+            raise Conflict(f"volume {name} was replaced since it was listed")
+
+    await remove(env, name, check=check)
     return JsonResponse([name])
 
 

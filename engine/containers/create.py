@@ -110,7 +110,9 @@ async def create(
         if is_task:
             scopes = env.scopes.get_index()
             scope = None if scopes is None else scopes.by_stack.get(record.stack)
-            record = replace(record, task_stack=task_stack, task_scope=scope.Name if scope else "")
+            record = replace(
+                record, task_stack=task_stack, task_scope=scope.identity if scope else ""
+            )
         if admission is not UNRESTRICTED:
             await assign_bridges(env)  # the containers of a bridge's former scope may have left it
             record = admission.adjust(replace(record, is_restricted=True))

@@ -6,7 +6,7 @@ import asyncio
 from typing import Protocol
 
 from skep.api.access.scopes import ScopeIndex
-from skep.api.types.access import AccessPolicy
+from skep.api.types.access import AccessPolicy, AccessScope
 
 
 class PolicySource(Protocol):
@@ -47,6 +47,11 @@ class NodeScopes:
         if self._cached is None or self._cached[0] is not policy:
             self._cached = policy, ScopeIndex(policy.Scopes)
         return self._cached[1]
+
+    def find_stack_scope(self, stack: str) -> AccessScope | None:
+        """Return the scope of a stack; None if it has none."""
+        index = self.get_index()
+        return None if index is None else index.by_stack.get(stack)
 
     def may_run(self, scope: str) -> bool:
         """Return whether a scope's `Nodes` and `Managers` allow this node."""

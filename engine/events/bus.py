@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 import structlog
 
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.types.access import AccessScope
 from skep.api.types.events import EventActor, EventMessage
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
@@ -17,6 +18,7 @@ log = structlog.get_logger(__name__)
 
 _MAX_HISTORY_EVENTS = 2048
 _SUBSCRIBER_BACKLOG = 4096
+_FORMER_OWNER = "(former)"  # no scope can have a stack of this name
 
 
 EventCheck = Callable[[EventMessage, str], EventMessage | None]
@@ -73,12 +75,14 @@ class EventBus:
         backlog: int = _SUBSCRIBER_BACKLOG,
     ) -> None:
         self._clock = clock
-        self._history: deque[tuple[EventMessage, str]] = deque(maxlen=history)
+        self._history: deque[tuple[EventMessage, str, str]] = deque(maxlen=history)
         self._subscriptions: dict[EventSubscription, EventCheck | Unrestricted] = {}
         self._max_backlog = backlog
         self._last_ns = 0
         self.history_start_ns = clock.now_ns() - 1
         """The history is complete for events after this time."""
+        self.find_scope: Callable[[str], AccessScope | None] = lambda _: None
+        """Returns the access scope of a stack."""
 
     @property
     def listener_count(self) -> int:
@@ -119,7 +123,8 @@ class EventBus:
         )
         if self._history and len(self._history) == self._history.maxlen:
             self.history_start_ns = self._history[0][0].timeNano
-        self._history.append((message, owner))
+        access_scope = self.find_scope(owner) if owner else None
+        self._history.append((message, owner, access_scope.identity if access_scope else ""))
         for subscription, check in list(self._subscriptions.items()):
             visible_event = message if check is UNRESTRICTED else check(message, owner)
             if visible_event is not None and not subscription.offer(visible_event):
@@ -130,14 +135,19 @@ class EventBus:
         self, since_ns: int | None, until_ns: int | None, check: EventCheck | Unrestricted
     ) -> list[EventMessage]:
         """Return the retained events from `since_ns` to `until_ns`, inclusive, oldest first."""
-        return [
-            visible_event
-            for message, owner in self._history
+        events = (
+            message if check is UNRESTRICTED else check(message, self._get_owner(stack, scope_id))
+            for message, stack, scope_id in self._history
             if (since_ns is None or message.timeNano >= since_ns)
             and (until_ns is None or message.timeNano <= until_ns)
-            and (visible_event := message if check is UNRESTRICTED else check(message, owner))
-            is not None
-        ]
+        )
+        return [event for event in events if event is not None]
+
+    def _get_owner(self, stack: str, scope_id: str) -> str:
+        """Return the owner of a past event, which does not follow its stack to another scope."""
+        scope = self.find_scope(stack)
+        is_inherited = scope and stack in scope.InheritedStacks and scope.identity != scope_id
+        return _FORMER_OWNER if is_inherited else stack
 
     def subscribe(self, check: EventCheck | Unrestricted) -> EventSubscription:
         """Return a subscription to all events published after this call."""

@@ -52,7 +52,13 @@ def restrict_query(query: AuditQuery, rights: Rights | Unrestricted) -> AuditQue
         return query
     for stack in query.filters.get("stack", ()):
         rights.require("list", "audit", stack)
-    return replace(query, filters={"stack": stacks, **query.filters})
+    scopes = {stack: rights.scopes.by_stack[stack] for stack in stacks}
+    scope_ids = {stack: s.identity for stack, s in scopes.items() if stack in s.InheritedStacks}
+    return replace(
+        query,
+        filters={"stack": stacks, **query.filters},
+        scope_ids={**query.scope_ids, **scope_ids},
+    )
 
 
 async def search_cluster(

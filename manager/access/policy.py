@@ -6,27 +6,29 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from msgspec.structs import replace
-
 from manager.access.admission.core.impact import list_impact
 from manager.access.admission.core.quota import compute_scope_usage
 from manager.access.admission.core.violations import list_violations
 from manager.access.core.changes import list_changes
 from manager.access.core.delegation import may_manage, with_grant, without_grant
 from manager.access.core.findings import describe_unprotected_nodes
+from manager.access.core.handovers import iter_handovers, iter_kept_snapshots
+from manager.access.core.identities import store_policy, strip_identities
 from manager.access.core.validate import check_size, validate_policy
 from manager.access.feed import AccessEnv, wait_for_nodes
 from manager.access.oidc.core.users import list_orphaned_users, remove_orphaned_users
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.scopes import get_access_policy
 from skep.api.access.grants import NO_POLICY
 from skep.api.access.identity import ANONYMOUS_USER
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.behavior_changes import CONFIRMED_HANDOVERS
 from skep.api.errors import NotFound
+from skep.api.ids import new_object_id
 from skep.api.types.access import AccessChange, AccessPolicy, Grant, ScopeStatus
 
 _MAX_WARNINGS: Final = 50
@@ -75,11 +77,13 @@ async def apply_policy(
     """Replace the policy. Errors: InvalidArgument."""
     await asyncio.to_thread(validate_policy, policy)
     view = await env.store.read_current()
-    warnings = await asyncio.to_thread(_list_warnings, view, policy)
+    handovers = await asyncio.to_thread(lambda: [*iter_handovers(view, policy)])
+    warnings = [*handovers, *await asyncio.to_thread(_list_warnings, view, policy)]
     if is_dry_run:
         await env.store.dry_run(lambda tx: _store_policy(tx, policy))
         changes = await asyncio.to_thread(list_changes, get_access_policy(view), policy)
-        return AccessChange(Changes=changes, Warnings=warnings)
+        handovers = [] if is_change_disabled(view, CONFIRMED_HANDOVERS) else handovers
+        return AccessChange(Changes=changes, Warnings=warnings, Handovers=handovers)
     return await _change_policy(env, lambda _: policy, warnings)
 
 
@@ -88,9 +92,7 @@ async def remove_policy(env: AccessEnv) -> AccessChange:
 
     def change(tx: Transaction) -> None:
         _require_policy(tx)
-        tx.access_settings.update(
-            replace(tx.access_settings.require(ACCESS_SETTINGS_ID), policy=None)
-        )
+        store_policy(tx, None, new_object_id)
 
     warnings = await asyncio.to_thread(list_impact, await env.store.read_current(), NO_POLICY)
     await env.store.update(change)
@@ -132,23 +134,21 @@ async def _change_policy(
 def _require_policy(state: View | Transaction) -> AccessPolicy:
     if (policy := get_access_policy(state)) is None:
         raise NoAccessPolicy
-    return policy
+    return strip_identities(policy)
 
 
 def _store_policy(tx: Transaction, policy: AccessPolicy) -> None:
-    settings = tx.access_settings.get(ACCESS_SETTINGS_ID)
-    if settings is None:
-        tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
-    elif settings.policy != policy:
-        tx.access_settings.update(replace(settings, policy=policy))
-        if settings.policy is None or settings.policy.Providers != policy.Providers:
-            remove_orphaned_users(tx, policy)
+    previous = get_access_policy(tx)
+    store_policy(tx, policy, new_object_id)
+    if previous is None or previous.Providers != policy.Providers:
+        remove_orphaned_users(tx, policy)
 
 
 def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:
     warnings = [
         *filter(None, [describe_unprotected_nodes(view)]),
         *_list_subject_warnings(view, policy.Grants),
+        *iter_kept_snapshots(view, policy),
         *list_violations(view, policy),
         *list_impact(view, policy),
     ]

@@ -16,6 +16,7 @@ from manager.data.moves import routes as moves
 from manager.data.operations import routes as operations
 from manager.data.operations.loop import OperationLoop
 from manager.data.restores import routes as restores
+from manager.data.snapshots import routes as snapshots
 from manager.data.trials import routes as trials
 from manager.feature import FeatureEnv, ManagerFeature
 from manager.images.tracker import ImageTracker
@@ -50,6 +51,7 @@ FEATURE: Final = ManagerFeature(
         restores.router,
         trials.router,
         listing.router,
+        snapshots.router,
     ),
     start_term=_start_term,
 )

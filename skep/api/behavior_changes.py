@@ -847,6 +847,22 @@ WRONG_LEADER_CLOCKS: Final = _corrected_in_0_5(
     "admits no node and signs no identity token until the time is settled; `skep status` has an "
     "error",
 )
+CONFIRMED_HANDOVERS: Final = BehaviorChange(
+    "`skep access apply` at a terminal, if a scope gets volumes or snapshots",
+    "applies the policy",
+    "asks first, unless it has `--yes`",
+    level=CompatibilityLevel.V0_5,
+)
+SCOPE_IDENTITIES: Final = _corrected_in_0_5(
+    "a scope that gets another scope's stack, or the name of a removed scope",
+    "can read the earlier snapshots, audit records and events",
+    "reads only its own; `skep volume hand-over` gives it snapshots",
+)
+NAMESAKE_BACKUPS: Final = _corrected_in_0_5(
+    "a volume with the name of another scope's older volume",
+    "gets no scheduled backup, and none before a deploy",
+    "is backed up as its labels say",
+)
 
 
 def _list_rows() -> Iterator[BehaviorChange]:

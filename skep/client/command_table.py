@@ -154,6 +154,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
 
         Entry("volume", "", "list, move, back up and restore the volumes of all nodes"),
         Entry("volume ls", "skep.client.commands.volumes.listing:LS", "list the volumes with their sizes, copies and backups"),
+        Entry("volume rm", "skep.client.commands.volumes.rm:RM", "delete volumes on any node, with their copies"),
         Entry("volume prune", "skep.client.commands.volumes.listing:PRUNE", "delete the copies that moves and restores have kept"),
         Entry("volume move", "skep.client.commands.volumes.move:MOVE", "move volumes and their services to another node"),
         Entry("volume backup", "skep.client.commands.volumes.backup:BACKUP", "back up volumes now"),
@@ -161,6 +162,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("volume check", "skep.client.commands.volumes.backup:CHECK", "check backup repositories, and read their data back"),
         Entry("volume backups", "skep.client.commands.volumes.restore:BACKUPS", "list the snapshots of volumes"),
         Entry("volume restore", "skep.client.commands.volumes.restore:RESTORE", "bring a volume back from a snapshot or a kept copy"),
+        Entry("volume forget", "skep.client.commands.volumes.snapshots:FORGET", "delete the snapshots of a removed stack or volume"),
+        Entry("volume hand-over", "skep.client.commands.volumes.snapshots:HAND_OVER", "give snapshots to another scope"),
         Entry("volume operations", "skep.client.commands.volumes.operations:OPERATIONS", "list the moves, backups and restores"),
         Entry("volume cancel", "skep.client.commands.volumes.operations:CANCEL", "cancel a move, a backup or a restore"),
         Entry("volume homes", "skep.client.commands.volumes.homes:LS", "list the nodes that volumes and folders are pinned to"),

@@ -36,6 +36,8 @@ _PEM_LABELS: Final = {
 }
 _FILE_FIELDS: Final = (*_PEM_LABELS, "TUFRoot", "TrustedRoot")
 """The fields whose text may come from files, as in `public-key-file`."""
+_MANAGERS_FIELDS: Final = ("ID", "InheritedStacks")
+"""The fields of a scope that only managers set."""
 _INTEGER: Final = re.compile(r"[0-9]{1,15}")
 _DECIMAL: Final = re.compile(r"[0-9]{1,15}(?:\.[0-9]{0,20})?|\.[0-9]{1,20}")
 _DER_SEQUENCE: Final = b"\x30"
@@ -92,7 +94,7 @@ class _PolicyReader:
                 return self._read_text(node, key)
 
     def _read_struct(self, node: Node, kind: inspect.StructType, parent: str) -> dict[str, Any]:
-        fields = {field.name.lower(): field for field in kind.fields}
+        fields = {f.name.lower(): f for f in kind.fields if f.name not in _MANAGERS_FIELDS}
         fields |= {
             f"{f.name.lower()}{_FILE_SUFFIX}": f for f in kind.fields if f.name in _FILE_FIELDS
         }
@@ -177,7 +179,7 @@ def _is_null(node: Node) -> bool:
 
 
 def _describe_unknown_key(key: str, kind: inspect.StructType) -> str:
-    keys = [format_key(field.name) for field in kind.fields]
+    keys = [format_key(f.name) for f in kind.fields if f.name not in _MANAGERS_FIELDS]
     keys += [f"{format_key(f.name)}-{_FILE_SUFFIX}" for f in kind.fields if f.name in _FILE_FIELDS]
     if matches := difflib.get_close_matches(key.lower()[:100], keys, n=1):
         return f"unknown key: did you mean {matches[0]}?"

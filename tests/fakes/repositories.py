@@ -105,6 +105,7 @@ class FakeRepositories:
             case BackUpVolume():
                 snapshot = Snapshot(
                     ID=self._new_id(), Time=step.Time, Volume=step.Volume, Owner=step.Owner,
+                    ScopeID=step.ScopeID,
                     ClusterID=step.ClusterID, WriterID=step.WriterID, IsDump=bool(step.Dump),
                     SizeBytes=self.size_bytes, FileCount=min(self.size_bytes, 1),
                     SetID=step.SetID, SetVolumes=step.SetVolumes,

@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from skep.api.types.access import get_scope_name
 from skep.api.types.kept_logs import KeptLogSelector, matches_task_ref
 
 FORMAT_VERSION: Final = 1
@@ -16,7 +17,7 @@ class TaskLog(Struct, frozen=True, kw_only=True, gc=False):
 
     stack:        the stack in the service's labels, if the same stack owns the service.
     owner:        the stack that owns the service.
-    scope:        the scope of the owner when the container was created; "" if it had none.
+    scope:        the identity of the owner's scope when the container was created, if any.
     finished_ns:  0 while the task runs.
     removed_ns:   0 while the log is in its container's directory.
     is_cut:       the oldest lines were dropped for lack of space.
@@ -67,4 +68,5 @@ def _is_in_scope(log: TaskLog, selector: KeptLogSelector, *, has_service: bool) 
     A log from before its stack had a scope goes with its service, for as long as that exists.
     """
     scope = selector.scopes.get(log.owner)
-    return scope is not None and (log.scope == scope or (not log.scope and has_service))
+    is_same = scope in (log.scope, get_scope_name(log.scope))
+    return scope is not None and (is_same or (not log.scope and has_service))

@@ -12,6 +12,7 @@ from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import list_new_port_requirements
 from manager.access.admission.core.services import only_scales_or_restarts
 from manager.access.core.changes import describe_grant
+from manager.access.core.identities import strip_identities
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.command import Difference
 from manager.state.core.query import View
@@ -194,7 +195,7 @@ def _iter_trust_rules(policy: TrustPolicy) -> Iterator[str]:
 
 def _get_policy_fields(policy: AccessPolicy) -> dict[str, Any]:
     return {
-        "Scopes": {scope.Name: scope for scope in policy.Scopes},
+        "Scopes": {scope.Name: scope for scope in strip_identities(policy).Scopes},
         "Roles": {role.Name: role for role in policy.Roles},
         "Providers": {provider.Name: provider for provider in policy.Providers},
     }
@@ -202,7 +203,7 @@ def _get_policy_fields(policy: AccessPolicy) -> dict[str, Any]:
 
 def _iter_policy_entries(policy: AccessPolicy) -> Iterator[str]:
     """Yield each permission of a policy, so that a diff shows which were added or removed."""
-    for scope in policy.Scopes:
+    for scope in strip_identities(policy).Scopes:
         for field, value in msgspec.to_builtins(replace(scope, Name="")).items():
             yield from (f"scope {scope.Name}: {format_key(field)} {v}" for v in _list_values(value))
     for role in policy.Roles:

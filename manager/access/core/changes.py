@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
+from manager.access.core.identities import strip_identities
 from skep.api.access.roles import ALL
 from skep.api.policy_keys import format_key
 from skep.api.types.access import AccessPolicy, Grant
@@ -29,7 +30,7 @@ def _index_entries(policy: AccessPolicy) -> dict[str, object]:
     for grant in policy.Grants:
         entitlements.setdefault(describe_grant(grant), set()).update(grant.Entitlements)
     return {
-        **{f"scope {scope.Name}": scope for scope in policy.Scopes},
+        **{f"scope {scope.Name}": scope for scope in strip_identities(policy).Scopes},
         **{f"role {role.Name}": role for role in policy.Roles},
         **{f"provider {provider.Name}": provider for provider in policy.Providers},
         **entitlements,

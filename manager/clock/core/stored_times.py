@@ -54,6 +54,8 @@ def _list(events: str = "", *, deadlines: str = "", fixed: str = "") -> dict[str
 
 STORED_TIMES: Final[Mapping[type[Struct], Mapping[str, TimeKind]]] = {
     Meta: _list("created_ns updated_ns"),
+    access.FormerScope: _list(fixed="until_ns"),
+    access.SnapshotHandover: _list(fixed="until_ns"),
     access.UsedIdToken: _list(fixed="expires_s"),
     alert.Alert: _list("since_ns"),
     alert.AlertEvent: _list("time_ns"),

@@ -18,6 +18,9 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.data_owners import (
+    get_scope_tag,
+)
 from manager.state.queries.volume_ids import (
     find_backup_record,
 )
@@ -174,6 +177,7 @@ def _build_step(
         Repository=repository.access,
         Volume=volume,
         Owner=run.operation.owner,
+        ScopeID=get_scope_tag(run.view(), run.operation.owner),
         ClusterID=get_cluster(run.view().clusters).id,
         WriterID=get_writer_id(run.view()),
         Time=to_api_time(time_ns),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
+from manager.data.backups.core.records import forget_backups
 from manager.data.backups.core.retention import is_in_future
 from manager.data.backups.core.upkeep import choose_check_part, list_expired_ids, record_upkeep
 from manager.data.operations.driver import Driver, OperationRun
@@ -50,8 +52,13 @@ class PruneDriver(_UpkeepDriver):
         name, access = repository.secret, repository.access
         snapshots = await run.step(node_id, ListSnapshots(Repository=access), list[Snapshot])
         past = [one for one in snapshots if not is_in_future(one, run.store.now_ns())]
-        ids = list_expired_ids(run.view(), name, past)
-        await run.report(f"deleting the expired snapshots of {name}")
+        if ids := run.operation.forgotten_ids:
+            # No record may promise a snapshot that is gone, so the records go first.
+            await run.store.update(partial(forget_backups, snapshot_ids={*ids}))
+            await run.report(f"deleting {len(ids)} snapshots of {name}")
+        else:
+            ids = list_expired_ids(run.view(), name, past)
+            await run.report(f"deleting the expired snapshots of {name}")
         for start in range(0, max(len(ids), 1), _MAX_IDS_PER_STEP):
             end = start + _MAX_IDS_PER_STEP
             step = ForgetSnapshots(

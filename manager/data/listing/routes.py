@@ -1,4 +1,4 @@
-"""The routes behind `skep volume ls` and `skep volume prune`. Nodes apply the scopes again."""
+"""The routes behind `skep volume ls`, `prune` and `rm`. Nodes apply the scopes again."""
 
 from __future__ import annotations
 
@@ -13,18 +13,20 @@ from msgspec.structs import replace
 
 from manager.access.core.view import ScopedView
 from manager.data.listing.core.prune import check_request, plan_prune
+from manager.data.listing.core.removal import plan_removal, release_home
 from manager.data.listing.core.rows import Answers, compile_filters, group_volumes, render_rows
 from manager.reporting.search import SummaryQuery
 from manager.routing.dependencies import Cluster, Query, body
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.tunnel.broadcast import call_node, call_nodes, select_nodes
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.access.principal import encode_principal
 from skep.api.access.request import AuditedObject
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.errors import SkepError
+from skep.api.errors import Conflict, SkepError
 from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, annotate_objects, get_principal
@@ -35,7 +37,10 @@ from skep.api.types.volume_listing import (
     ListedVolume,
     MeasuredVolume,
     PrunedCopy,
+    RemovedData,
     VolumeListing,
+    VolumeRemoval,
+    VolumeRemoveRequest,
 )
 
 router = APIRouter()
@@ -99,6 +104,48 @@ async def post_cluster_volumes_prune(
     )
     annotate_objects(request.scope, _list_removed(answers, copies))
     return JsonResponse(copies)
+
+
+@router.post("/cluster/volumes/remove", openapi_extra=describe(VolumeRemoval))
+async def post_cluster_volume_removal(
+    request: Request,
+    cluster: Cluster,
+    remove: Annotated[VolumeRemoveRequest, body(VolumeRemoveRequest)],
+) -> JsonResponse:
+    """Delete a volume that no service mounts, with its copies, and release its home."""
+    annotate(request.scope, name=remove.Volume, dry_run=remove.DryRun)
+    answers, _ = await _ask_nodes(request, select_nodes(cluster.store.view(), (), "volumes"))
+    if (rights := cluster.rights) is not UNRESTRICTED:
+        answers = {
+            node_id: [v for v in volumes if rights.allows("delete", "volume", v.Volume.Owner)]
+            for node_id, volumes in answers.items()
+        }
+    view = _select_deletable(cluster, await cluster.store.read_current())
+    removal, home = await asyncio.to_thread(plan_removal, view, answers, remove)
+    annotate(request.scope, stack=removal.Stack, nodes=sorted({item.Node for item in removal.Data}))
+
+    def release(tx: Transaction) -> None:
+        if home is not None:
+            release_home(tx, removal.Volume, home)
+
+    await cluster.store.dry_run(release)  # checks the user's rights before any data is deleted
+    if not remove.DryRun:
+        # The home goes last: if a node refuses, a later deploy still finds the data.
+        for item in removal.Data:
+            await _remove_data(request, view, item)
+        await cluster.store.update(release)
+    return JsonResponse(removal)
+
+
+async def _remove_data(request: Request, view: View, item: RemovedData) -> None:
+    head = _build_head(
+        request, "POST", "/skep/volumes/remove", name=item.Name, created=item.CreatedAt
+    )
+    node, open_stream = view.nodes.require(item.NodeID), request.app.state.open_stream
+    try:
+        await call_node(open_stream, node, head, list[str], _REMOVE_TIMEOUT_S)
+    except SkepError as error:
+        raise Conflict(f"cannot delete {item.Name} on {item.Node}: {error.message}") from error
 
 
 def _list_removed(answers: Answers, copies: Sequence[PrunedCopy]) -> list[AuditedObject]:

@@ -17,9 +17,9 @@ from manager.data.repositories.core.access import (
 from manager.data.repositories.core.nodes import choose_repository_node
 from manager.data.restores.core.snapshots import (
     StoredSnapshot,
+    describe_snapshot,
     link_sets,
     mark_origins,
-    render_snapshot,
     select_permitted,
 )
 from manager.orchestrator.claims.core.consumers import State
@@ -27,6 +27,9 @@ from manager.routing.env import ClusterEnv
 from manager.scheduler.core.scopes import may_run_on
 from manager.services.core.backup_settings import find_backup_settings, list_backup_settings
 from manager.state.objects.node import Node
+from manager.state.queries.data_owners import (
+    get_scope_id,
+)
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.scopes import find_stack_scope
 from manager.tunnel.tunnels import OpenStream
@@ -89,7 +92,7 @@ async def list_snapshots(
     elif named:
         repositories = [find_named_repository(view, env.rights, named)]
     else:
-        repositories = _load_used_repositories(view, env.rights, failures)
+        repositories = load_used_repositories(view, env.rights, failures)
 
     async def read(repository: Repository) -> list[StoredSnapshot]:
         try:
@@ -106,7 +109,7 @@ async def list_snapshots(
     snapshots.sort(key=lambda stored: stored.time_ns)
     now_ns = env.store.now_ns()
     return SnapshotList(
-        Snapshots=[render_snapshot(stored, now_ns) for stored in snapshots],
+        Snapshots=[describe_snapshot(view, stored, now_ns) for stored in snapshots],
         Failures=sorted(failures),
     )
 
@@ -125,7 +128,7 @@ def _is_known(state: State, volume: str) -> bool:
     return bool(state.node_volumes.by(volume=volume) or state.claims.by(source=volume))
 
 
-def _load_used_repositories(
+def load_used_repositories(
     state: State, rights: Rights | Unrestricted, failures: list[str]
 ) -> list[Repository]:
     """Return the swarm's repository, and those with the last backups of the user's volumes."""
@@ -135,7 +138,12 @@ def _load_used_repositories(
         for record in state.volume_backups
         if record.last_good
         and record.volume
-        and (rights is UNRESTRICTED or rights.allows("list", "volume", record.owner))
+        and (
+            rights is UNRESTRICTED
+            or rights.allows_in_scope(
+                "list", "volume", record.former_scope_id or get_scope_id(state, record.owner)
+            )
+        )
     }
     if not names:
         raise InvalidArgument(

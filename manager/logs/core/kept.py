@@ -27,7 +27,14 @@ def select_permitted(
     """Return a selector of all logs on which a user has a right."""
     if rights is UNRESTRICTED or (stacks := rights.get_stacks(verb, kind)) is UNRESTRICTED:
         return KeptLogSelector(is_unrestricted=True)
-    return KeptLogSelector(scopes={stack: rights.scopes.by_stack[stack].Name for stack in stacks})
+    scopes = {stack: rights.scopes.by_stack[stack] for stack in stacks}
+    # Nodes before 0.5.0 know only names, which suffice for a stack that has had one scope.
+    return KeptLogSelector(
+        scopes={
+            stack: scope.identity if stack in scope.InheritedStacks else scope.Name
+            for stack, scope in scopes.items()
+        }
+    )
 
 
 def narrow_selector(

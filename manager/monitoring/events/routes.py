@@ -12,6 +12,7 @@ from manager.monitoring.events.node_source import EventsEnv
 from manager.monitoring.events.stream import ClusterEventStream, find_start
 from manager.reporting.object_events import ObjectEvent
 from manager.routing.dependencies import Manager, Query
+from manager.state.queries.data_owners import map_inherited_indexes
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
@@ -44,7 +45,9 @@ async def get_event_stream(
     """Stream the events of objects, tasks and all nodes' containers, with cursors and gaps."""
     query = StreamQuery(
         start=find_start(env, arguments.text("cursor"), arguments.timestamp_ns("since")),
-        event_filter=EventFilter(arguments.filters(), get_rights(request.scope)),
+        event_filter=EventFilter(
+            arguments.filters(), get_rights(request.scope), map_inherited_indexes(env.store.view())
+        ),
         follow=arguments.boolean("follow", default=True),
         principal=get_principal(request.scope),
     )

@@ -12,6 +12,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from manager.state.core.tables import Table
+from manager.state.objects.access import AccessSettings
 from manager.state.objects.backup import GoodBackup, VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA
@@ -26,6 +27,7 @@ from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
+from skep.api.types.access import AccessScope
 from skep.api.types.tasks import TaskStatus
 from skep.api.types.volume_steps import Snapshot
 from skep.api.wire_version import Additions, compute_min_version
@@ -98,6 +100,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     },
     VolumeBackup: {"last_full": 5, "trial": 5, "former_scope_id": 5},
     VolumeOperation: {
+        "forgotten_ids": 5,
         "former_scope_id": 5,
         "drains": 5,
         "accepts_size": 5,
@@ -110,6 +113,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},
     Restore: {"fallback": 5, "skips_rollback": 5},
+    AccessSettings: {"former_scopes": 5, "handovers": 5},
+    AccessScope: {"ID": 5, "InheritedStacks": 5},
     Claim: {"source": 4, "reserved": 4, "restores": 5},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }

@@ -422,20 +422,23 @@ LOCAL_IMAGES: Table[LocalImage] = Table(
         "owner": _attribute_index("owner"),
     },
 )
+_PRESENT_OWNER_INDEX: TableIndex[Any] = TableIndex(
+    lambda item: [*filter(None, [get_owner(item)])], ("owner", "former_scope_id")
+)
 VOLUME_OPERATIONS: Table[VolumeOperation] = Table(
     "volume_operation",
     VolumeOperation,
     {
         "volume": TableIndex(lambda operation: operation.volumes, ("volumes",)),
         "claim": TableIndex(lambda o: o.claim_ids if o.is_active else [], ("phase", "claim_ids")),
-        "owner": _attribute_index("owner"),
+        "owner": _PRESENT_OWNER_INDEX,
     },
 )
 VOLUME_BACKUPS: Table[VolumeBackup] = Table(
     "volume_backup",
     VolumeBackup,
     {
-        "owner": _attribute_index("owner"),
+        "owner": _PRESENT_OWNER_INDEX,
         "volume": TableIndex(lambda record: [record.volume], ("volume",)),
     },
 )

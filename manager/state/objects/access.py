@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec import Struct, field
+
 from manager.state.objects.meta import StoredObject
 from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 
@@ -16,16 +18,42 @@ _NO_CREDENTIAL: Final = Credential(
 )
 
 
+NO_SCOPE: Final = "-"
+"""Stands for a scope's identity while a stack is in no scope."""
+
+
+class FormerScope(Struct, frozen=True, kw_only=True):
+    """A scope that a stack has left, at the time `until_ns` and after log entry `until_index`."""
+
+    stack: str
+    scope_id: str
+    until_ns: int
+    until_index: int
+
+
+class SnapshotHandover(Struct, frozen=True, kw_only=True):
+    """Gives a volume's snapshots up to `until_ns` from one scope to another."""
+
+    stack: str
+    volume: str
+    from_scope_id: str
+    to_scope_id: str
+    until_ns: int
+
+
 class AccessSettings(StoredObject, frozen=True, kw_only=True):
     """The access policy and the user CA: a singleton, created when the first policy is set.
 
     authority_certificate, authority_key: the CA of users' certificates, in PEM. It differs from the
     nodes' CA, so that a user's certificate is never accepted on the managers' gRPC port.
+    former_scopes, handovers: oldest first. They outlive the policy, as the snapshots do.
     """
 
     policy: AccessPolicy | None = None
     authority_certificate: str = ""
     authority_key: str = ""
+    former_scopes: list[FormerScope] = field(default_factory=list)
+    handovers: list[SnapshotHandover] = field(default_factory=list)
 
     def __repr__(self) -> str:
         return f"AccessSettings(meta={self.meta!r})"  # omits the private key

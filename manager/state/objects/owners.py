@@ -24,6 +24,8 @@ def get_owner(item: object) -> str:
     match item:
         case Service() | Secret() | Config() | Network():
             return item.owner or item.spec.Labels.get(NAMESPACE_LABEL, "")
+        case VolumeOperation() | VolumeBackup() if item.former_scope_id:
+            return ""  # the stack's present scope must not see it
         case Claim() | NodeVolume() | LocalImage() | VolumeOperation():
             return item.owner
         case VolumeBackup() | BackupRepository():

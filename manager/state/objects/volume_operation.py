@@ -73,6 +73,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     rollback_cause:  why it returns to the old data; "" while it goes forward.
     accepts_size:    a backup counts as full, even if it has shrunk.
     trial:           set in a trial, whose volumes are only in `restore`, since it holds none.
+    forgotten_ids:   the snapshots that a prune deletes, instead of the expired ones.
     drains:          by node id, the drains that wait for this move.
     """
 
@@ -99,6 +100,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     backup: BackupParameters | None = None
     other_backups: list[BackupParameters] = field(default_factory=list)
     reads_all_data: bool = False
+    forgotten_ids: list[str] = field(default_factory=list)
     restore: Restore | None = None
     rollback_cause: str = ""
     drains: dict[str, DrainRequest] = field(default_factory=dict)

@@ -59,11 +59,11 @@ PUBLIC_DOCUMENTS: Final = frozenset({"NetworkDifferences", "TraefikConfiguration
 FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] = {
     "skep.api.types.access": {
         "Quota": classify("Memory"),
-        "AccessScope": classify("Name Stacks Nodes Hosts Ports VaultPaths HostPaths Images Networks Secrets Configs Volumes"),
+        "AccessScope": classify("Name Stacks Nodes Hosts Ports VaultPaths HostPaths Images Networks Secrets Configs Volumes ID InheritedStacks"),
         "RoleRule": classify("Verbs Kinds"),
         "AccessRole": classify("Name"),
         "Grant": classify("User Group Role Scope"),
-        "AccessChange": classify("Changes", Warnings=MESSAGE),
+        "AccessChange": classify("Changes", Warnings=MESSAGE, Handovers=MESSAGE),
         "ScopeStatus": classify("Name"),
         "WhoAmI": classify("User Groups Method Rights"),
         "AccessDecision": classify(Reason=MESSAGE),
@@ -74,7 +74,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.audit": {
         "AuditRecord": classify(
-            "ID Time User Credential CredentialID From Node Operation Verb Kind Object ObjectID Stack Details Result",
+            "ID Time User Credential CredentialID From Node Operation Verb Kind Object ObjectID Stack ScopeID Details Result",
             Error=MESSAGE,
         ),
         "AuditPage": classify(Warnings=MESSAGE),
@@ -317,7 +317,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "DiscreteGenericResource": classify("Kind"),
     },
     "skep.api.types.restores": {
-        "SnapshotStatus": classify("ID Time Volume Stack Repository Cluster SetVolumes"),
+        "SnapshotStatus": classify("ID Time Volume Stack Scope Repository Cluster SetVolumes"),
         "SnapshotList": classify(Failures=MESSAGE),
         "PlannedVolume": classify("Name Copy LoadedBy Replaces"),
         "RestorePlan": classify("Stack Node Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),
@@ -454,6 +454,8 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     "skep.api.types.volume_listing": {
         "ListedCopy": classify("Name Node NodeID KeptAt"),
         "ListedVolume": classify("Name Stack Home Nodes Services LastBackup BackupProblem LastProven"),
+        "RemovedData": classify("ID Name Node NodeID CreatedAt"),
+        "VolumeRemoval": classify("Volume Stack Home"),
         "PrunedCopy": classify("ID Volume", Reason=MESSAGE),
     },
     "skep.api.types.volumes": {

@@ -12,7 +12,7 @@ from skep.api.access.roles import ADMIN, ALL, Right
 from skep.api.access.scopes import ScopeIndex
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import AccessScope, Entitlement, Grant
+from skep.api.types.access import AccessScope, Entitlement, Grant, get_scope_name
 
 
 class Permissions(Struct, frozen=True):
@@ -126,6 +126,13 @@ class Rights:
     def allows(self, verb: Action, kind: Resource, stack: str) -> bool:
         """Return whether the user has a right on the objects of a stack."""
         return (verb, kind) in self.get_permissions(stack).rights
+
+    def allows_in_scope(self, verb: Action, kind: Resource, scope_id: str) -> bool:
+        """Return whether the user has a right on the data of the scope with this identity."""
+        scope = self.scopes.by_name.get(get_scope_name(scope_id))
+        return self.allows(
+            verb, kind, scope.stacks[0] if scope and scope.identity == scope_id else ""
+        )
 
     def allows_anywhere(self, verb: Action, kind: Resource) -> bool:
         """Return whether the user has a right in at least one scope."""

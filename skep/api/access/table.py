@@ -54,6 +54,7 @@ _RUNS: Final = MinRelease("0.4.0", "one-off tasks and runs of jobs")
 _IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
 _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of volumes")
 _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
+_DATA_OWNERS: Final = MinRelease("0.5.0", "removals of volumes, and changes of snapshots")
 _KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
 _WIREGUARD: Final = MinRelease("0.4.0", "WireGuard settings")
 _TLS_PORTS: Final = MinRelease("0.4.0", "new CAs for the TLS port")
@@ -177,6 +178,8 @@ SKEP_OPERATIONS: Final = (
 
     Operation("ClusterVolumeList", "GET /cluster/volumes", "list", "volume", MANAGER, level=FILTERED),
     Operation("ClusterVolumePrune", "POST /cluster/volumes/prune", "delete", "volume", MANAGER, level=FILTERED, since=_VOLUME_PRUNES),
+    Operation("ClusterVolumeRemove", "POST /cluster/volumes/remove", "delete", "volume", LEADER, level=FILTERED, since=_DATA_OWNERS),
+    Operation("NodeVolumeRemove", "POST /skep/volumes/remove", "delete", "volume", EVERY_NODE, level=FILTERED),
     Operation("NodeVolumeList", "GET /skep/volumes", "list", "volume", EVERY_NODE, level=FILTERED),
     Operation("NodeVolumePrune", "POST /skep/volumes/prune", "delete", "volume", EVERY_NODE, level=FILTERED),
 
@@ -191,6 +194,8 @@ SKEP_OPERATIONS: Final = (
     Operation("RepositoryCheck", "POST /cluster/repositories/check", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
     Operation("RepositoryReset", "POST /cluster/repositories/reset", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
     Operation("VolumeSnapshotList", "GET /cluster/volume-snapshots", "list", "volume", LEADER, level=FILTERED),
+    Operation("VolumeSnapshotHandOver", "POST /cluster/volume-snapshots/hand-over", "update", "volume", LEADER, since=_DATA_OWNERS),
+    Operation("VolumeSnapshotForget", "POST /cluster/volume-snapshots/forget", "delete", "volume", LEADER, since=_DATA_OWNERS),
     Operation("VolumeRestore", "POST /cluster/volume-restores", "update", "volume", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
     Operation("NodeRecover", "POST /cluster/recoveries", "update", "volume", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
     Operation("VolumeOperationList", "GET /cluster/volume-operations", "list", "claim", LEADER, level=FILTERED),

@@ -67,6 +67,7 @@ SEARCH_PARAMETERS: Final[dict[str, tuple[Any, str]]] = {
         ("user", "stack", "object", "verb", "kind", "operation", "result"),
         (str, "Only records with this value. Repeatable."),
     ),
+    "scope-id": (str, "`STACK=ID`: of this stack, only records with this `ScopeID`. Repeatable."),
     "since": (str, "Only records from this Unix time on."),
     "until": (str, "Only records before this Unix time."),
     "limit": (int, f"The number of records: 100 by default, at most {MAX_RECORDS}."),
@@ -190,8 +191,14 @@ class AuditRecorder:
     ) -> None:
         writer = self._refusals if is_refusal(request.operation, outcome.result) else self._requests
         for part in split_by_object(audit):
-            writer.add(build_record(request, part, outcome, self._node, time.time_ns()))
+            record = build_record(request, part, outcome, self._node, time.time_ns())
+            scope = self._find_scope(record.Stack)
+            writer.add(record if scope is None else replace(record, ScopeID=scope.identity))
         await writer.flush()
+
+    def _find_scope(self, stack: str) -> AccessScope | None:
+        scopes = (self._env.source.get_policy() or AccessPolicy()).Scopes if stack else []
+        return next((scope for scope in scopes if stack in scope.stacks), None)
 
     def _create_annotations(self, request: AccessRequest) -> AuditAnnotations:
         exchange = Exchange(path=request.path, query=request.query)
@@ -246,8 +253,7 @@ class AuditRecorder:
     ) -> ObjectState | None:
         if target_object is None or not changes_settings(operation):
             return None
-        scopes = (self._env.source.get_policy() or AccessPolicy()).Scopes
-        scope = next((scope for scope in scopes if target_object.stack in scope.stacks), None)
+        scope = self._find_scope(target_object.stack)
         try:
             return self._env.describe_object(operation.resource, target_object, scope)
         except Exception:  # the request must still run and be recorded

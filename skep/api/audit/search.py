@@ -39,7 +39,9 @@ def parse_query(arguments: Arguments) -> AuditQuery:
     filters = {
         name: frozenset(arguments.texts(name)) for name in FILTER_FIELDS if name in arguments
     }
-    return AuditQuery(limit=limit, filters=filters, since=since, until=until)
+    pairs = (text.partition("=") for text in arguments.texts("scope-id"))
+    scope_ids = {stack: scope_id for stack, _, scope_id in pairs}
+    return AuditQuery(limit=limit, filters=filters, scope_ids=scope_ids, since=since, until=until)
 
 
 def encode_query(query: AuditQuery) -> bytes:
@@ -49,7 +51,9 @@ def encode_query(query: AuditQuery) -> bytes:
         for name, time in (("since", query.since), ("until", query.until))
         if time
     }
-    return urlencode({"limit": query.limit, **times, **query.filters}, doseq=True).encode()
+    scope_ids = [f"{stack}={scope_id}" for stack, scope_id in query.scope_ids.items()]
+    parameters = {"limit": query.limit, **times, **query.filters, "scope-id": scope_ids}
+    return urlencode(parameters, doseq=True).encode()
 
 
 async def search_files(series: Sequence[Series], query: AuditQuery) -> AuditPage:

@@ -44,6 +44,9 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Images:      repositories that the scope may tag, build and remove, besides those named after
                  its stacks.
     Networks, Secrets, Configs, Volumes: the names of unowned objects that the scope may use.
+    ID:          `NAME@RANDOM`; "" for a scope that is older than release 0.5.0.
+    InheritedStacks:  the stacks that were in another scope before. Managers set this field and
+                 `ID`, ignore both in requests, and omit both from responses.
     """
 
     Name: str
@@ -60,11 +63,23 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Secrets: list[str] = field(default_factory=list)
     Configs: list[str] = field(default_factory=list)
     Volumes: list[str] = field(default_factory=list)
+    ID: str = ""
+    InheritedStacks: list[str] = field(default_factory=list)
+
+    @property
+    def identity(self) -> str:
+        """Marks the scope's data. A later scope with the same name has another identity."""
+        return self.ID or self.Name
 
     @property
     def stacks(self) -> list[str]:
         """The scope's stack names. New objects that specify no stack belong to the first stack."""
         return self.Stacks or [self.Name]
+
+
+def get_scope_name(identity: str) -> str:
+    """Return the name of the scope with an identity, which may have been removed."""
+    return identity.partition("@")[0]
 
 
 class RoleRule(Struct, frozen=True, kw_only=True):
@@ -146,10 +161,12 @@ class AccessChange(Struct, frozen=True, kw_only=True):
     """The result of a policy change.
 
     Changes: a line for each scope, role, grant or provider: `+` added, `-` removed, `~` changed.
+    Handovers: the warnings about data that a scope gets, if the user should confirm them.
     """
 
     Changes: list[str] = field(default_factory=list)
     Warnings: list[str] = field(default_factory=list)
+    Handovers: list[str] = field(default_factory=list)
 
 
 class ScopeStatus(Struct, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ class AuditRecord(Struct, frozen=True, kw_only=True):
     CredentialID:  the first 12 digits of a login's or token's id.
     From:          the client's IP address, or the host whose socket it used.
     Node:          the node that served the request.
+    ScopeID:       the identity of the scope that the stack was in.
     Status:        the response's HTTP status; 0 if there was none.
     """
 
@@ -39,6 +40,7 @@ class AuditRecord(Struct, frozen=True, kw_only=True):
     Object: str = ""
     ObjectID: str = ""
     Stack: str = ""
+    ScopeID: str = ""
     Details: dict[str, Any] = field(default_factory=dict)
     Result: str
     Status: int = 0

@@ -29,7 +29,8 @@ class KeptLogSelector(Struct, frozen=True, kw_only=True, omit_defaults=True):
     services:           names or ids of services, which need not exist.
     task:               a task's id or its prefix, which narrows the whole selection.
     removed_before_ns:  if set, only the logs that were kept before this time.
-    scopes:             the stacks that the user may read, each with the name of its current scope.
+    scopes:             the stacks that the user may read, each with the name of its current scope,
+                        or with its identity if the stack has changed scopes.
     is_unrestricted:    the user may read all stacks, so `scopes` is ignored.
     """
 

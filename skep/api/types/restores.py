@@ -6,6 +6,8 @@ from typing import Final
 
 from msgspec import Struct, field
 
+from skep.api.types.volume_operations import VolumeOperationStatus
+
 LIST_TIMEOUT_S: Final = 480.0
 """How long a node may take to list a repository. Without a cache, it reads every snapshot."""
 RESPONSE_TIMEOUT_S: Final = LIST_TIMEOUT_S + 60.0
@@ -14,6 +16,7 @@ RESPONSE_TIMEOUT_S: Final = LIST_TIMEOUT_S + 60.0
 class SnapshotStatus(Struct, frozen=True, kw_only=True):
     """A backup of a volume.
 
+    Scope:       in a listing, the identity of the scope that owns it, which may be removed.
     Repository:  the name of the repository's secret.
     Cluster:     the id of the cluster that took the backup; "" if this cluster did.
     AgeSeconds:  by the leader's clock.
@@ -26,6 +29,7 @@ class SnapshotStatus(Struct, frozen=True, kw_only=True):
     AgeSeconds: int
     Volume: str
     Stack: str = ""
+    Scope: str = ""
     Repository: str = ""
     Cluster: str = ""
     IsDump: bool = False
@@ -40,6 +44,28 @@ class SnapshotList(Struct, frozen=True, kw_only=True):
 
     Snapshots: list[SnapshotStatus] = field(default_factory=list)
     Failures: list[str] = field(default_factory=list)
+
+
+class SnapshotSelection(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The cluster's own snapshots of a stack, of a volume, or of a stack's volume.
+
+    Scope:  only those that this scope owns, by its name or its identity.
+    IDs:    fail unless exactly these are selected, as a dry run has listed them.
+    """
+
+    Stack: str = ""
+    Volume: str = ""
+    Scope: str = ""
+    Repository: str = ""
+    IDs: list[str] | None = None
+    DryRun: bool = False
+
+
+class SelectedSnapshots(Struct, frozen=True, kw_only=True):
+    """The snapshots of a selection before the change, and the prunes that delete them."""
+
+    Snapshots: list[SnapshotStatus]
+    Operations: list[VolumeOperationStatus] = field(default_factory=list)
 
 
 class VolumeRestoreRequest(

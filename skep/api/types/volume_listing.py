@@ -99,3 +99,36 @@ class PrunedCopy(Struct, frozen=True, kw_only=True):
     Copy: ListedCopy
     Outcome: CopyOutcome
     Reason: str = ""
+
+
+class VolumeRemoveRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The volume to delete, with its copies and its home.
+
+    Node:  only its data on this node.
+    IDs:   fail unless exactly this data would be deleted, as a dry run has listed it.
+    """
+
+    Volume: str
+    Node: str = ""
+    IDs: list[str] | None = None
+    DryRun: bool = False
+
+
+class RemovedData(Struct, frozen=True, kw_only=True):
+    """A volume or a copy on one node. A later volume of the same name has another `ID`."""
+
+    ID: str
+    Name: str
+    Node: str
+    NodeID: str
+    CreatedAt: str
+    Size: int | None = None
+
+
+class VolumeRemoval(Struct, frozen=True, kw_only=True):
+    """The data that a removal deletes. `Home` names the home that it releases, if any."""
+
+    Volume: str
+    Stack: str = ""
+    Home: str = ""
+    Data: list[RemovedData] = field(default_factory=list)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from itertools import count
 
 from msgspec.structs import replace
@@ -43,6 +43,13 @@ def record_failure(
     record = _get_record(tx, volume, owner)
     failure = count_failure(record.failure, message, tx.now_ns, is_cancelled=is_cancelled)
     _store(tx, replace(record, failure=failure))
+
+
+def forget_backups(tx: Transaction, snapshot_ids: Collection[str]) -> None:
+    """Drop the last good backups whose snapshots are about to be deleted."""
+    for record in [*tx.volume_backups]:
+        if record.last_good and record.last_good.snapshot_id in snapshot_ids:
+            tx.volume_backups.remove(record.id)
 
 
 def needs_sync(state: State, settings: Mapping[VolumeID, BackupSettings]) -> bool:

@@ -18,6 +18,9 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.data_owners import (
+    is_left_behind,
+)
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import Snapshot
@@ -31,10 +34,11 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
     Only this cluster's snapshots expire, and only while their volume has backup labels that choose
     this repository: the default must not replace the retention of a stack that was removed.
     A set stays as long as one of its snapshots does.
+    Nor does a scope's retention apply to the snapshots of the stack's former scope.
     """
     writer_id, groups = get_writer_id(state), defaultdict(list)
     for snapshot in snapshots:
-        if writer_id and snapshot.WriterID == writer_id:
+        if writer_id and snapshot.WriterID == writer_id and not is_left_behind(state, snapshot):
             groups[snapshot.Volume, snapshot.Owner].append(snapshot)
     sets, expired = map_sets(snapshots), list[str]()
     for volume, settings in list_backup_settings(state).items():

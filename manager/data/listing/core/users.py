@@ -7,8 +7,8 @@ from typing import Final, TypeAlias
 
 from manager.data.core.groups import is_slot_mounting
 from manager.inventory.core.mounts import has_named_volumes, list_service_mounts
+from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.replicated import get_replicas
-from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
 
@@ -17,7 +17,7 @@ ServicesByVolume: TypeAlias = dict[str, list[Service]]
 _MAX_SLOTS: Final = 1000
 
 
-def index_users(view: View) -> ServicesByVolume:
+def index_users(view: State) -> ServicesByVolume:
     """Return the visible services by the names of the volumes that their slots mount."""
     users: ServicesByVolume = defaultdict(list)
     for service in view.services.scan():
@@ -27,7 +27,7 @@ def index_users(view: View) -> ServicesByVolume:
     return users
 
 
-def _list_volumes(view: View, service: Service) -> set[str]:
+def _list_volumes(view: State, service: Service) -> set[str]:
     spec = service.spec
     # The specs do not name the unnamed volumes that carry over.
     claims = view.claims.by(service=spec.Name)

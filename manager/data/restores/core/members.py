@@ -10,7 +10,11 @@ from msgspec.structs import replace
 from manager.data.core.copies import get_operation_prefix
 from manager.data.core.groups import DataGroup, find_group, list_written_together
 from manager.data.core.locations import DataLocation
-from manager.data.restores.core.snapshots import StoredSnapshot, choose_snapshot
+from manager.data.restores.core.snapshots import (
+    StoredSnapshot,
+    check_not_inherited,
+    choose_snapshot,
+)
 from manager.data.restores.core.volumes import (
     choose_new_owner,
     find_location,
@@ -98,6 +102,8 @@ def _choose_first(
         choice = choose_snapshot(state, request, snapshots, source.owner if source else None)
         stored, owner, warnings = choice.stored, choice.stored.snapshot.Owner, choice.warnings
     location = _locate(state, rights, request.As or request.Volume, request.Volume, owner)
+    if stored is not None and not request.Snapshot:
+        check_not_inherited(state, stored, location.owner)
     return RestoreMember(location, stored, copy), owner, warnings
 
 

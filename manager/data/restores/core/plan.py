@@ -29,6 +29,9 @@ from manager.state.objects.node import Node, NodeVolume, node_volume_id
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_down_but_serving, is_up
+from manager.state.queries.volume_ids import (
+    list_volume_copies,
+)
 from manager.state.queries.volume_operations import VolumeBusy
 from manager.state.refs import resolve
 from skep.api.access.rights import Rights
@@ -152,7 +155,7 @@ def _check_target(
     )
     if (other := find_conflict(state, probe)) is not None:
         raise VolumeBusy(other)
-    if any(copy.copy_of for copy in state.node_volumes.by(volume=name)):
+    if any(copy.copy_of for copy in list_volume_copies(state, name, location.owner)):
         raise Conflict(
             f"{name} is a kept copy: use `skep volume restore VOLUME --from-copy {name}`"
         )

@@ -25,9 +25,10 @@ from manager.data.restores.core.volumes import check_no_other_users, define_volu
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
 from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
 from manager.state.queries.node_status import get_node_name, is_up
-from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.scopes import has_volume_access, may_use_volume
 from manager.state.queries.volume_ids import (
     find_backup_record,
 )
@@ -101,7 +102,7 @@ def list_node_data(
             data.locations.append(
                 DataLocation(name=name, owner=copy.owner, node_id=node_id, claims=[])
             )
-        elif _is_written(state, name):
+        elif _is_written(state, name, copy.owner):
             data.problems.append(
                 f"the volume {name} had no home and has no backup, so its service may be running "
                 f"on an empty one; `--without {name}` gives it up"
@@ -336,10 +337,12 @@ def _explain_duplicate(volume: str, node_name: str) -> str:
     )
 
 
-def _is_written(state: State, volume: str) -> bool:
+def _is_written(state: State, volume: str, owner: str) -> bool:
     """Return whether a service keeps data in a volume, other than a cache or one for each node."""
     consumers = (
-        get_service_consumer(state, service) for service in state.services.by(mount=volume)
+        get_service_consumer(state, service)
+        for service in state.services.by(mount=volume)
+        if has_volume_access(state, get_owner(service), volume, owner)
     )
     mounts = (mount for consumer in consumers if consumer for mount in consumer.mounts)
     return any(mount.source == volume and mount.is_written for mount in mounts)

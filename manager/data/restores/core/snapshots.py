@@ -11,12 +11,22 @@ from msgspec.structs import replace
 from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
-from manager.state.queries.scopes import find_stack_scope
+from manager.state.objects.access import NO_SCOPE
+from manager.state.queries.data_owners import (
+    find_snapshot_scope,
+    get_scope_id,
+    is_left_behind,
+    is_snapshot_of,
+)
+from manager.state.queries.volume_ids import (
+    VolumeID,
+)
 from manager.state.refs import get_cluster
 from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.types.access import get_scope_name
 from skep.api.types.restores import SnapshotStatus, VolumeRestoreRequest
 from skep.api.types.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
@@ -55,6 +65,11 @@ class StoredSnapshot(Struct, frozen=True):
         return from_api_time(self.snapshot.Time)
 
     @property
+    def volume_id(self) -> VolumeID:
+        """The volume that was backed up."""
+        return VolumeID(self.snapshot.Volume, self.snapshot.Owner)
+
+    @property
     def is_empty(self) -> bool:
         """Whether the snapshot holds no data."""
         return self.snapshot.is_empty
@@ -80,7 +95,7 @@ class SnapshotChoice(Struct, frozen=True):
 def select_permitted(
     state: State, rights: Rights | Unrestricted, action: Action, snapshots: Sequence[StoredSnapshot]
 ) -> list[StoredSnapshot]:
-    """Return the snapshots on whose volumes a user has a right.
+    """Return the snapshots in whose scopes a user has a right.
 
     Another cluster may have given a stack's name to another team. So its snapshots also need the
     right in the stack that owns the repository, or in the whole cluster for a shared repository.
@@ -91,7 +106,7 @@ def select_permitted(
     return [
         stored
         for stored in snapshots
-        if rights.allows(action, "volume", stored.snapshot.Owner)
+        if rights.allows_in_scope(action, "volume", find_snapshot_scope(state, stored.snapshot))
         and (
             stored.snapshot.ClusterID == cluster_id
             or rights.allows(action, "volume", stored.repository_owner)
@@ -111,18 +126,16 @@ def mark_origins(state: State, snapshots: Sequence[StoredSnapshot]) -> list[Stor
     known_ids = {
         record.last_good.snapshot_id for record in state.volume_backups if record.last_good
     }
-    writers = {
-        s.snapshot.Volume: s.snapshot.WriterID for s in snapshots if s.snapshot.ID in known_ids
-    }
-    writers |= {s.snapshot.Volume: writer_id for s in snapshots if s.snapshot.WriterID == writer_id}
-    marked, begun = [], set[str]()
+    writers = {s.volume_id: s.snapshot.WriterID for s in snapshots if s.snapshot.ID in known_ids}
+    writers |= {s.volume_id: writer_id for s in snapshots if s.snapshot.WriterID == writer_id}
+    marked, begun = [], set[VolumeID]()
     for stored in snapshots:
         snapshot, origin = stored.snapshot, ""
         if snapshot.ClusterID != cluster.id:
             origin = snapshot.ClusterID or "unknown"
-        elif snapshot.WriterID == writers.get(snapshot.Volume):
-            begun.add(snapshot.Volume)
-        elif snapshot.Volume in begun:
+        elif snapshot.WriterID == writers.get(stored.volume_id):
+            begun.add(stored.volume_id)
+        elif stored.volume_id in begun:
             origin = snapshot.WriterID
         marked.append(replace(stored, origin=origin))
     return marked
@@ -158,6 +171,28 @@ def render_snapshot(stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
         SizeBytes=snapshot.SizeBytes,
         SetVolumes=snapshot.SetVolumes,
         IsIncomplete=bool(stored.missing),
+    )
+
+
+def describe_snapshot(state: State, stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
+    """Return a snapshot for a listing, which also names its scope."""
+    scope_id = find_snapshot_scope(state, stored.snapshot)
+    return replace(render_snapshot(stored, now_ns), Scope="" if scope_id == NO_SCOPE else scope_id)
+
+
+def check_not_inherited(state: State, stored: StoredSnapshot, owner: str) -> None:
+    """Refuse to give a former scope's data to its stack's present scope. Errors: Conflict."""
+    snapshot, scope_id = stored.snapshot, get_scope_id(state, owner)
+    is_successor = scope_id != NO_SCOPE and scope_id == get_scope_id(state, snapshot.Owner)
+    if is_successor and is_left_behind(state, snapshot):
+        raise Conflict(_explain_former_scope(state, snapshot.Volume, snapshot.Owner))
+
+
+def _explain_former_scope(state: State, volume: str, stack: str) -> str:
+    scope = get_scope_name(get_scope_id(state, stack))
+    return (
+        f"the snapshots of {volume} belong to a former scope of the stack {stack}: if the scope "
+        f"{scope} may read them, run `skep volume hand-over {volume} --stack {stack} --to {scope}`"
     )
 
 
@@ -246,8 +281,20 @@ def _select_scope(
 
     Otherwise a team could back up a volume of its own to have it restored into another team's.
     """
-    owner_scope = find_stack_scope(state, snapshots[0].snapshot.Owner if owner is None else owner)
-    own = [s for s in snapshots if find_stack_scope(state, s.snapshot.Owner) is owner_scope]
+    if owner is None:
+        scope_id = find_snapshot_scope(state, snapshots[0].snapshot)
+        stack = snapshots[0].snapshot.Owner
+        is_unscoped = get_scope_id(state, stack) == NO_SCOPE
+        own = [
+            s
+            for s in snapshots
+            if find_snapshot_scope(state, s.snapshot) == scope_id
+            or (is_unscoped and s.snapshot.Owner == stack)
+        ]
+    else:
+        own = [s for s in snapshots if is_snapshot_of(state, s.snapshot, owner)]
+        if not own and any(s.snapshot.Owner == owner for s in snapshots):
+            raise NoSuchSnapshot(_explain_former_scope(state, volume, owner))
     if not own:
         place = f"of the stack {owner}" if owner else "outside the stacks"
         raise NoSuchSnapshot(

@@ -69,7 +69,8 @@ def choose_new_owner(
         check_name_unlisted(rights.scopes, "volume", name)
     cluster = state.unfiltered
     is_taken = cluster.claims.count(source=name) or cluster.node_volumes.count(volume=name)
-    if is_taken and not name.startswith(f"{owner}_"):
+    # A namesake must not keep a team from restoring its own volume. The two get different nodes.
+    if is_taken and name != source and not name.startswith(f"{owner}_"):
         raise Conflict(f"another scope has a volume named {name}: use another name")
     return owner
 
@@ -117,7 +118,9 @@ def define_volume(
         return volume
     load = _find_load(state, volume, stored) if stored.snapshot.IsDump and not is_raw else None
     if state.schema < FIELDS[Snapshot]["SetID"]:  # a newer cluster may have taken it
-        stored = replace(stored, snapshot=replace(stored.snapshot, SetID="", SetVolumes=[]))
+        stored = replace(
+            stored, snapshot=replace(stored.snapshot, ScopeID="", SetID="", SetVolumes=[])
+        )
     return replace(volume, repository=stored.repository, snapshot=stored.snapshot, load=load)
 
 

@@ -67,7 +67,8 @@ def convert_entry(
             if object_event is None or EventPosition(change.version, number) < start:
                 continue
             event = _to_cluster_event(object_event, subject, change.time_ns, find)
-            if event_filter.matches(event, _get_labels(subject)):
+            is_hidden = event_filter.is_inherited(event, change.version)
+            if not is_hidden and event_filter.matches(event, _get_labels(subject)):
                 yield Update(event, EventPosition(change.version, number + 1))
 
 

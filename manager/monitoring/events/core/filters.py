@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from manager.monitoring.events.core.cursor import Cursor
 from skep.api.access.principal import Principal
 from skep.api.access.redactor import redact_owned
@@ -47,11 +49,18 @@ class StreamQuery:
 
 
 class EventFilter:
-    """One reader's filters and rights. Errors: InvalidArgument for an unknown key or type."""
+    """One reader's filters and rights. Errors: InvalidArgument for an unknown key or type.
+
+    inherited_indexes:  by stack, the last log entry from the time of a former scope.
+    """
 
     def __init__(
-        self, filters: Mapping[str, Collection[str]], rights: Rights | Unrestricted
+        self,
+        filters: Mapping[str, Collection[str]],
+        rights: Rights | Unrestricted,
+        inherited_indexes: Mapping[str, int] | None = None,
     ) -> None:
+        self._inherited_indexes = inherited_indexes or {}
         self._rights = rights
         self._values: dict[str, set[str]] = {}
         for key, values in filters.items():
@@ -88,6 +97,12 @@ class EventFilter:
             and has_labels(labels, self._values.get("label", ()))
             and (self._rights is UNRESTRICTED or _may_watch(self._rights, event))
         )
+
+    def is_inherited(self, event: ClusterEvent, index: int) -> bool:
+        """Return whether a log entry's event is a former scope's, and hidden from the reader."""
+        if self._rights is UNRESTRICTED or index > self._inherited_indexes.get(event.Stack, -1):
+            return False
+        return not _may_watch(self._rights, replace(event, Stack=""))
 
     def render(self, event: ClusterEvent) -> ClusterEvent:
         """Return an event, redacted according to the reader's rights."""

@@ -28,16 +28,20 @@ class AuditQuery(Struct, frozen=True, kw_only=True):
     """Selects the newest `limit` records that match at least one value of every filter.
 
     since, until: timestamps in the record format, or "". Records at `until` are excluded.
+    scope_ids:    by stack, the `ScopeID` that its records must have.
     """
 
     limit: int
     filters: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    scope_ids: Mapping[str, str] = field(default_factory=dict)
     since: str = ""
     until: str = ""
 
     def matches(self, record: AuditRecord) -> bool:
         """Return whether a record passes the filters and is within the time range."""
         if record.Time < self.since or (self.until and record.Time >= self.until):
+            return False
+        if self.scope_ids.get(record.Stack, record.ScopeID) != record.ScopeID:
             return False
         return all(
             getattr(record, FILTER_FIELDS[name]) in values

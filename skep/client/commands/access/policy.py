@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Iterator
 from functools import partial
 
+from skep.api.errors import InvalidArgument
 from skep.api.types.access import AccessChange, AccessPolicy, Entitlement, Grant, Quota, ScopeStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
-from skep.client.output.terminal import print_lines, print_warnings
+from skep.client.output.terminal import ask, can_ask, print_lines, print_warnings
 
 _PATH = "/cluster/access"
 GRANT_HEADINGS = ("USER", "GROUP", "ROLE", "SCOPE", "ENTITLEMENTS")
@@ -39,6 +41,7 @@ def add_force_flag(parser: argparse.ArgumentParser) -> None:
 def _add_apply_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", metavar="FILE", help="the policy in YAML or JSON; - for stdin")
     parser.add_argument("--dry-run", action="store_true", help="only show changes and warnings")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask if data changes hands")
     add_force_flag(parser)
 
 
@@ -47,7 +50,13 @@ def _apply(args: argparse.Namespace) -> None:
 
     policy = read_policy_file(args.file, AccessPolicy)
     query = {"dry-run": int(args.dry_run), "force": int(args.force)}
-    _print_change(connect(args).post(_PATH, AccessChange, body=policy, query=query))
+    api = connect(args)
+    if can_ask() and not (args.yes or args.dry_run):
+        plan = api.post(_PATH, AccessChange, body=policy, query=query | {"dry-run": 1})
+        print_lines(plan.Handovers, sys.stderr)
+        if plan.Handovers and not ask("Hand this data over?"):
+            raise InvalidArgument("the access policy is unchanged")
+    _print_change(api.post(_PATH, AccessChange, body=policy, query=query))
 
 
 def _show(args: argparse.Namespace) -> None:
@@ -169,7 +178,8 @@ def _format_usage(used: str, limit: object) -> str:
 APPLY = Command(
     description="Replace the swarm's access policy: its scopes, roles, grants and providers. The "
     "first policy turns access control on. Prints what changes, including grants that were added "
-    "with `skep grant add` and are not in the file.",
+    "with `skep grant add` and are not in the file. It warns of the volumes and snapshots that "
+    "a scope gets, and at a terminal asks first.",
     examples=("skep access apply --dry-run access.yaml", "skep access apply access.yaml"),
     add_arguments=_add_apply_arguments,
     run=_apply,

@@ -10,6 +10,7 @@ from manager.services.create import create_service
 from manager.state.objects.backup import GoodBackup, VolumeBackup, backup_record_id
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import NodeVolume, node_volume_id
+from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.access.principal import SYSTEM
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
@@ -218,3 +219,63 @@ async def test_team_does_not_see_the_stored_volumes_of_another(swarm):
     await swarm.app.set_policy(AccessPolicy(Scopes=scopes, Grants=grants))
 
     assert await swarm.list("Name", "Home", user="bo") == [("posts", "host-w1")]
+
+
+async def remove(swarm, user=SYSTEM, **fields):
+    """Remove `rows`; return the status, the remaining data, and the homes."""
+    response = await swarm.app.send(
+        user, "POST", "/cluster/volumes/remove", {"Volume": "rows", **fields}
+    )
+    data = [f"{node_id}:{name}" for node_id, names in swarm.volumes.items() for name in names]
+    homes = [claim.node_id for claim in swarm.cluster.store.view().claims if claim.node_id]
+    return response.status, sorted(data), homes
+
+
+UNCHANGED = ["w1:rows", "w2:rows.moved-1"], ["w1"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({}, (200, [], [])),
+        ({"Node": "w2"}, (200, ["w1:rows"], ["w1"])),
+        ({"DryRun": True}, (200, *UNCHANGED)),
+        ({"IDs": ["another"]}, (409, *UNCHANGED)),
+        ({"Node": "w3"}, (404, *UNCHANGED)),
+    ],
+)
+async def test_removal_deletes_the_selected_data_and_releases_its_home(swarm, fields, expected):
+    assert await remove(swarm, **fields) == expected
+
+
+@pytest.mark.parametrize("obstacle", ["service", "container", "operation", "down", "old"])
+async def test_removal_deletes_nothing_of_a_volume_that_is_needed_or_out_of_reach(swarm, obstacle):
+    match obstacle:
+        case "service":
+            mounts = [Mount(Type="volume", Source="rows", Target="/data")]
+            await swarm.create(
+                "services", Service(id="db", spec=with_container(KINDS["plain"], Mounts=mounts))
+            )
+        case "container":
+            swarm.in_use.add("rows")
+        case "operation":
+            await swarm.create("volume_operations", VolumeOperation(id="move", volumes=["rows"]))
+        case "down":
+            await swarm.set_node("w2", NodeState.DOWN)
+        case "old":
+            await swarm.set_node("w2", version=2)  # old
+
+    assert await remove(swarm) == (409, *UNCHANGED)
+
+
+async def test_team_removes_only_its_own_volume_of_a_name(swarm):
+    await swarm.add("w3", "rows", owner="blog")
+    scopes = [AccessScope(Name=name) for name in ("shop", "blog")]
+    grants = [
+        Grant(User="unix:al", Role="deployer", Scope="shop"),
+        Grant(User="unix:al", Role="viewer", Scope="blog"),
+    ]
+    await swarm.app.set_policy(AccessPolicy(Scopes=scopes, Grants=grants))
+
+    assert (await remove(swarm))[0] == 409
+    assert await remove(swarm, "al") == (200, ["w3:rows"], [])

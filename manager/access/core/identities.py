@@ -1,0 +1,85 @@
+"""Give scopes their identities, and record which scope a stack has left."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import NO_SCOPE, AccessSettings, FormerScope
+from manager.state.queries.data_owners import (
+    find_scope_at,
+    get_access_settings,
+    has_scope_identities,
+)
+from skep.api.access.grants import NO_POLICY
+from skep.api.types.access import AccessPolicy
+
+
+def strip_identities(policy: AccessPolicy) -> AccessPolicy:
+    """Return a policy as its author has written it."""
+    return replace(policy, Scopes=[replace(s, ID="", InheritedStacks=[]) for s in policy.Scopes])
+
+
+def store_policy(tx: Transaction, policy: AccessPolicy | None, new_id: Callable[[], str]) -> None:
+    """Replace or remove the policy. A stack that changes scopes leaves its history behind."""
+    old = get_access_settings(tx)
+    new = replace(old, policy=None if policy is None else strip_identities(policy))
+    if has_scope_identities(tx):
+        new = _add_identities(tx, old, new, new_id)
+    if old.id not in tx.access_settings:
+        tx.access_settings.create(new)
+    elif new != old:
+        tx.access_settings.update(new)
+    scope_ids = _map_scope_ids(new.policy)
+    for former in new.former_scopes[len(old.former_scopes) :]:
+        # While no scope is concerned, as without a policy, the stack's backups go on as they are.
+        if former.stack in scope_ids or former.scope_id in scope_ids.values():
+            _leave_records(tx, former, scope_ids.get(former.stack, NO_SCOPE))
+
+
+def _add_identities(
+    tx: Transaction, old: AccessSettings, new: AccessSettings, new_id: Callable[[], str]
+) -> AccessSettings:
+    ids = {scope.Name: scope.ID for scope in (old.policy or NO_POLICY).Scopes}
+    scopes = [
+        replace(scope, ID=ids[scope.Name] if scope.Name in ids else f"{scope.Name}@{new_id()[:12]}")
+        for scope in (new.policy or NO_POLICY).Scopes
+    ]
+    before = {former.stack: NO_SCOPE for former in old.former_scopes} | _map_scope_ids(old.policy)
+    after = _map_scope_ids(AccessPolicy(Scopes=scopes))
+    formers = old.former_scopes + [
+        FormerScope(
+            stack=stack, scope_id=scope_id, until_ns=tx.now_ns, until_index=tx.pending_version
+        )
+        for stack, scope_id in before.items()
+        if scope_id != after.get(stack, NO_SCOPE)
+    ]
+    inherited = {former.stack for former in formers}
+    scopes = [replace(s, InheritedStacks=sorted(inherited.intersection(s.stacks))) for s in scopes]
+    policy = None if new.policy is None else replace(new.policy, Scopes=scopes)
+    return replace(new, policy=policy, former_scopes=formers)
+
+
+def _map_scope_ids(policy: AccessPolicy | None) -> dict[str, str]:
+    return {stack: s.identity for s in (policy or NO_POLICY).Scopes for stack in s.stacks}
+
+
+def _leave_records(tx: Transaction, former: FormerScope, scope_id: str) -> None:
+    """Hide a stack's backups and ended operations from its new scope, unless it has made them."""
+    for record in [record for record in tx.volume_backups if record.owner == former.stack]:
+        if record.former_scope_id == scope_id:
+            tx.volume_backups.update(replace(record, former_scope_id=""))
+        elif record.last_good is None:
+            tx.volume_backups.remove(record.id)
+        elif not record.former_scope_id:
+            maker_id = former.scope_id
+            if maker_id == NO_SCOPE:
+                maker_id = find_scope_at(tx, former.stack, record.last_good.time_ns)
+            tx.volume_backups.update(
+                replace(record, former_scope_id=maker_id, schedule="", scheduled_ns=0, failure=None)
+            )
+    for operation in tx.volume_operations.by(owner=former.stack):
+        if not operation.is_active:
+            tx.volume_operations.update(replace(operation, former_scope_id=former.scope_id))

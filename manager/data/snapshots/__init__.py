@@ -1,0 +1,1 @@
+"""Hand snapshots over to another scope, or delete them. Both are for administrators."""

@@ -1,0 +1,1 @@
+"""Decisions about a selection of snapshots, without I/O."""

@@ -1,0 +1,188 @@
+"""Snapshots stay with the scope that took them, until they are handed over or deleted."""
+
+import pytest
+from msgspec.structs import replace
+
+from manager.access.core.handovers import iter_handovers, iter_kept_snapshots
+from manager.access.core.identities import store_policy
+from manager.access.core.view import ScopedView
+from manager.data.restores.restore import restore_volume
+from manager.data.restores.snapshots import list_snapshots
+from manager.data.snapshots.operations import forget_snapshots, hand_over_snapshots
+from manager.state.queries.scopes import get_access_policy
+from manager.state.queries.volume_ids import find_backup_record
+from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.ids import new_object_id
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.restores import SnapshotSelection, VolumeRestoreRequest
+from tests.unit.manager.data.backups.world import S3, BackupShop, volume
+from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.stacks.harness import stack
+
+
+def build_policy(**stacks):
+    """Return a policy in which each scope has a deployer of its own name."""
+    return AccessPolicy(
+        Scopes=[AccessScope(Name=name, Stacks=text.split()) for name, text in stacks.items()],
+        Grants=[Grant(User=name, Role="deployer", Scope=name) for name in stacks],
+    )
+
+
+class Owners(BackupShop):
+    """A cluster whose scopes change."""
+
+    def set_scopes(self, **stacks):
+        policy = build_policy(**stacks) if stacks else None
+        self.call(self.env.store.update(lambda tx: store_policy(tx, policy, new_object_id)))
+        self.policy = get_access_policy(self.view) or AccessPolicy()
+        self.wait(2)
+
+    def take(self):
+        return self.back_up("rows").backup.result.snapshot_id
+
+    def change_snapshots(self, **fields):
+        repository = self.restic.by_address[S3]
+        repository.snapshots = [replace(snapshot, **fields) for snapshot in repository.snapshots]
+
+    def list_ids(self, user="root"):
+        listing = self.call(list_snapshots(self.env_of(user), self.leader.tunnels.open, "", ""))
+        return [snapshot.ID for snapshot in listing.Snapshots]
+
+    def choose(self, user, **fields):
+        request = VolumeRestoreRequest(Volume="rows", Replace=True, DryRun=True, **fields)
+        plan = self.call(restore_volume(self.env_of(user), self.leader.tunnels.open, request))
+        return plan.Volumes[0].Snapshot.ID
+
+    def hand_over(self, scope, **fields):
+        selection = SnapshotSelection(**fields)
+        self.call(hand_over_snapshots(self.env, self.leader.tunnels.open, selection, scope))
+
+    def forget(self, **fields):
+        result = forget_snapshots(self.env, self.leader.tunnels.open, SnapshotSelection(**fields))
+        self.finish(self.call(result).Operations)
+
+
+@pytest.fixture
+def shop():
+    """Take the snapshot `first` of `rows` in the scope `shop`, which is older than identities."""
+    shop = Owners()
+    shop.deploy(stack(app("db", volume("rows", keep="last=1"))))
+    shop.first = shop.take()
+    yield shop
+    shop.close()
+
+
+@pytest.mark.parametrize("is_tagged", [True, False])
+def test_snapshots_stay_with_their_scope_when_the_stack_moves(shop, is_tagged):
+    shop.set_scopes(shop="cart", news="shop")
+    second = shop.take()
+    if not is_tagged:
+        shop.change_snapshots(ScopeID="")
+
+    assert (shop.list_ids("shop"), shop.list_ids("news")) == ([shop.first], [second])
+    assert shop.choose("shop", As="cart_rows") == shop.first
+    with pytest.raises(NotFound):
+        shop.choose("news", Snapshot=shop.first)
+
+
+def test_new_scope_with_a_removed_scopes_name_gets_no_snapshot(shop):
+    shop.set_scopes()
+    shop.take()
+    shop.set_scopes(shop="shop")
+
+    assert shop.list_ids("shop") == []
+
+
+def test_scope_keeps_its_snapshots_through_other_changes_and_when_the_stack_returns(shop):
+    shop.set_scopes(shop="cart", news="shop")
+    shop.set_scopes(shop="cart shop")
+
+    assert shop.choose("shop") == shop.first
+    assert find_backup_record(shop.view, "rows", "shop").last_good.snapshot_id == shop.first
+
+
+def test_volume_can_be_restored_after_the_policy_is_removed(shop):
+    shop.set_scopes()
+
+    assert shop.choose("root") == shop.first
+
+
+def test_new_scope_sees_no_earlier_record_or_operation(shop):
+    shop.set_scopes(news="shop")
+
+    view = ScopedView(shop.view.state, ["shop"])
+
+    assert [*view.volume_backups, *view.volume_operations] == []
+
+
+def test_retention_spares_a_former_scopes_snapshots(shop):
+    second = shop.take()
+    shop.set_scopes(news="shop")
+    _, fourth = shop.take(), shop.take()
+
+    shop.check(Prune=True)
+
+    assert shop.list_ids() == [shop.first, second, fourth]
+
+
+def test_even_an_administrator_restores_for_the_new_scope_only_after_a_handover(shop):
+    shop.set_scopes(shop="cart", news="shop")
+    with pytest.raises(NotFound, match="hand-over rows --stack shop --to news"):
+        shop.choose("root")
+
+    shop.hand_over("news", Stack="shop")
+
+    assert (shop.choose("news"), shop.list_ids("shop")) == (shop.first, [])
+    assert find_backup_record(shop.view, "rows", "shop").last_good.snapshot_id == shop.first
+
+
+def test_handover_covers_no_later_snapshot(shop):
+    shop.set_scopes(shop="shop", news="news")
+    shop.hand_over("news", Volume="rows")
+
+    second = shop.take()
+
+    assert (shop.list_ids("news"), shop.list_ids("shop")) == ([shop.first], [second])
+
+
+def test_policy_change_names_the_volumes_that_move_and_the_snapshots_that_stay(shop):
+    policy = build_policy(news="shop")
+
+    assert [*iter_handovers(shop.view, policy)] == [
+        "the scope news gets the stack shop from the scope shop, with the volumes rows"
+    ]
+    assert "does not get the snapshots of rows" in next(iter_kept_snapshots(shop.view, policy))
+    assert [*iter_handovers(shop.view, build_policy(shop="shop"))] == []
+
+
+def test_forget_deletes_only_the_chosen_scopes_snapshots(shop):
+    shop.set_scopes(news="shop")
+    second = shop.take()
+    with pytest.raises(Conflict, match="several scopes"):
+        shop.forget(Stack="shop")
+
+    shop.forget(Stack="shop", Scope="shop")
+
+    assert shop.list_ids() == [second]
+    assert [record.last_good.snapshot_id for record in shop.view.volume_backups] == [second]
+
+
+@pytest.mark.parametrize(
+    ("fields", "error", "reason"),
+    [
+        ({}, InvalidArgument, "name a volume"),
+        ({"Stack": "shop"}, Conflict, "shop_db still mounts rows"),
+        ({"Stack": "shop", "IDs": []}, Conflict, "have changed"),
+        ({"Stack": "shpo"}, NotFound, "no snapshot"),
+    ],
+)
+def test_doubtful_deletion_is_refused(shop, fields, error, reason):
+    with pytest.raises(error, match=reason):
+        shop.forget(**fields)
+
+
+def test_forget_spares_another_clusters_snapshots(shop):
+    shop.change_snapshots(ClusterID="other")
+
+    with pytest.raises(NotFound):
+        shop.forget(Stack="shop")
