@@ -21,7 +21,7 @@ walk() {
         printf '%s\n' "$file"
         [ "$((room -= ${#file}))" -ge 0 ] || exit 0
         if [ -d "$file" ] && [ ! -L "$file" ]; then
-            walk "$file"
+            is_staged "$file" || walk "$file"
         elif ! stat -c '%z %y %s' "$file" 2>/dev/null && [ "$file" -nt "$skep_dump" ]; then
             echo newer
         fi
@@ -53,6 +53,8 @@ def build_load_script(
     other_paths:  where the service has data that the load does not replace.
     """
     before, after = [f"skep_dump={quote(dump_path)}"], []
+    pattern = "|".join(map(quote, staged))
+    before.append(f"is_staged() {{ case $1 in {pattern}) true ;; *) false ;; esac; }}")
     for n, target in enumerate(map(quote, staged)):
         before.append(f"skep_image{n}=$(list_image_volumes {target})")
         after.append(

@@ -62,14 +62,14 @@ def list_subpaths(service: Service, target: str) -> list[str]:
 
 
 def list_other_paths(service: Service, targets: Sequence[str]) -> list[str]:
-    """Return where a service keeps data, apart from the volumes at `targets` and their parents."""
+    """Return where a service keeps data, apart from the volumes at `targets`."""
     loaded = [clean_target(m.Target) for t in targets for m in _list_volume_mounts(service, t)]
     paths = []
     for mount in list_mounts(service.spec.TaskTemplate):
         path = clean_target(mount.Target)
         is_folder = mount.Type != "volume" and not is_harmless_mount(mount)
         has_data = is_data_volume(mount) or (is_folder and any(is_below(path, t) for t in loaded))
-        if has_data and not any(path == target or is_below(target, path) for target in loaded):
+        if has_data and path not in loaded:
             paths.append(path)
     return paths
 

@@ -21,7 +21,7 @@ def load(request, tmp_path):
     os.utime(dump, (2, 2))
 
     def run(command, *arguments, **variables):
-        others = [f"{data}/below", f"{tmp_path}/beside"]
+        others = [f"{data}/below", str(tmp_path)]
         script = build_load_script(command, str(dump), {str(data): str(data)}, others)
         return subprocess.run(
             [f"/bin/{request.param}", "-c", script, "load", *arguments],
@@ -53,11 +53,13 @@ def test_image_needs_only_a_shell(load, command, exit_code) -> None:
     assert load(command, PATH="/missing").returncode == exit_code
 
 
-def test_write_beside_the_volume_is_named(load, tmp_path) -> None:
-    result = load("mkdir ../beside; tee rows >../beside/log")
+def test_write_outside_the_volume_is_named(load, tmp_path) -> None:
+    assert load("cat >first").stderr == ""
+
+    result = load("tee rows >../log")
 
     assert result.returncode == 0
-    assert result.stderr.strip() == describe_lost_writes(f"{tmp_path}/beside")
+    assert result.stderr.strip() == describe_lost_writes(str(tmp_path))
 
 
 def test_command_gets_its_arguments_and_variables_unchanged(load) -> None:
