@@ -131,6 +131,10 @@ install_mariadb() { # for `make test-soak`
     ln -s tree/usr env
 }
 
+install_mongodb() { # for `make test-soak`; its licence is not open source, so it is only run in tests
+    conda_install "$PWD/env" mongodb=8.0.23 mongo-tools=100.13.0
+}
+
 install_debian13() { # HAProxy and restic of Debian 13; HAProxy is linked to that release's own libraries
     local take=$top/../../packaging/take_packages.sh libraries loader
     { "$take" trixie "$PWD/tree" restic haproxy libc6 libcrypt1 libgcc-s1 libjemalloc2 liblua5.4-0 libopentracing1 \

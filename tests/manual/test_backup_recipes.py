@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 
 import pytest
+import yaml
 
 from tests.integration.application.images import save_database
 from tests.manual import shell
@@ -20,17 +21,91 @@ PASSWORD = "db-password"
 CREATE = "CREATE TABLE orders (item text); INSERT INTO orders VALUES ('kept')"
 SQL = (CREATE, "UPDATE orders SET item = 'lost'", "SELECT item FROM orders")
 REDIS = ("SET item kept", "SET item lost", "GET item")
-# Each client logs in with the password, which the restore must have brought back.
-PSQL = f'PGPASSWORD={PASSWORD} psql -At -h "$(hostname)" -c "$1"'
-MYSQL = f'MYSQL_PWD={PASSWORD} mysql -u root -N shop -e "$1"'
+# Each client logs in with the password, which the restore must have brought back. It uses the
+# container's address, at which no temporary server listens.
+PSQL = f'PGPASSWORD={PASSWORD} psql -At -h "$(hostname)" -U "${{POSTGRES_USER:-postgres}}" -c "$1"'
+MYSQL = f'MYSQL_PWD={PASSWORD} mysql -h "$(hostname)" -u root -N shop -e "$1"'
+MONGO = (
+    f'eval "$1" --quiet -h "$(hostname)" -u boss -p {PASSWORD} --authenticationDatabase admin -c o'
+)
 SQLITE = "sqlite3 -cmd '.timeout 30000' /data/app.db \"$1\""
+UPSERT = "echo 1,{} | mongoimport --type csv -f _id,item --mode upsert"
+DOCUMENTS = (
+    UPSERT.format("kept"),
+    UPSERT.format("lost"),
+    "mongoexport --type csv -f item --noHeaderLine",
+)
+SWEDISH = (*SQL[:2], f"{SQL[2]} WHERE 'anna' < 'Bo' AND 'z' < 'ä'")
+# The row is larger than the dump's default limit, and its escapes exceed the server's.
+LARGE_ROW = (
+    "CREATE TABLE Orders (item text, body longblob) SELECT 'kept' item, REPEAT(CHAR(0), 26e6) body",
+    SQL[1],
+    f"{SQL[2]} WHERE LENGTH(body) = 26e6",
+)
+MYSQL_SETTINGS = {
+    "command": "--lower-case-table-names=1 --innodb-page-size=8k --max-allowed-packet=32M",
+    "environment": {"MYSQL_DATABASE": "shop"},
+}
+
+
+def configure(name, page="backup-recipes.md", environment=(), **fields):
+    """Return a recipe whose service has more settings."""
+    compose = yaml.safe_load(example(page, name))
+    compose["services"]["db"].update(fields)
+    compose["services"]["db"].setdefault("environment", {}).update(environment)
+    return compose
+
+
+def configure_postgres_with_wal_volume():
+    compose = configure(
+        "postgres",
+        "database.md",
+        command="postgres -c password_encryption=md5 -c 'cluster_name=the shop'",
+        volumes=["rows:/var/lib/postgresql/data", "wal:/var/lib/postgresql"],
+        environment={
+            "POSTGRES_USER": "Shop-Owner",
+            "PGDATABASE": "postgres",
+            "POSTGRES_INITDB_ARGS": "-E UTF8 --locale-provider=icu --icu-locale='sv'",
+            "POSTGRES_INITDB_WALDIR": "/var/lib/postgresql/wal",
+        },
+    )
+    labels = compose["services"]["db"]["deploy"].pop("labels")
+    return compose | {"volumes": {name: {"labels": labels} for name in ("rows", "wal")}}
+
+
 RECIPES = {
-    "postgres": (example("database.md", "postgres"), PSQL, SQL),
-    "mysql": (example("backup-recipes.md", "mysql"), MYSQL, SQL),
-    "mariadb": (example("backup-recipes.md", "mariadb"), MYSQL.replace("mysql", "mariadb"), SQL),
-    "redis": (example("backup-recipes.md", "redis"), "redis-cli -e $1", REDIS),
-    "redis-hook": (example("backup-recipes.md", "redis-hook"), "redis-cli -e $1", REDIS),
-    "sqlite": (example("backup-recipes.md", "sqlite"), SQLITE, SQL),
+    "postgres": (configure("postgres", "database.md"), PSQL, SQL),
+    "postgres-wal": (configure_postgres_with_wal_volume(), PSQL, SWEDISH),
+    "mysql": (configure("mysql", **MYSQL_SETTINGS), MYSQL, LARGE_ROW),
+    "mariadb": (
+        configure("mariadb", **MYSQL_SETTINGS),
+        MYSQL.replace("mysql", "mariadb"),
+        LARGE_ROW,
+    ),
+    "mongo": (
+        configure(
+            "mongo",
+            command="--auth --directoryperdb --wiredTigerCacheSizeGB=0.25",
+            environment={"MONGO_INITDB_ROOT_USERNAME": "boss"},
+        ),
+        MONGO,
+        DOCUMENTS,
+    ),
+    "redis": (
+        configure(
+            "redis",
+            command=f"--appendonly yes --appenddirname log --databases 32 --requirepass {PASSWORD}",
+            environment={"REDISCLI_AUTH": PASSWORD},
+        ),
+        "redis-cli -e -n 31 $1",
+        REDIS,
+    ),
+    "redis-hook": (
+        configure("redis-hook", command="--dbfilename shop.rdb"),
+        "redis-cli -e $1",
+        REDIS,
+    ),
+    "sqlite": (configure("sqlite"), SQLITE, SQL),
 }
 
 
@@ -70,14 +145,16 @@ def run_client(manager, stack, client, statement):
 @pytest.mark.parametrize(
     "name",
     [
-        pytest.param(name, marks=[pytest.mark.soak] if name in ("mysql", "mariadb") else [])
+        pytest.param(
+            name, marks=[pytest.mark.soak] if name in ("mysql", "mariadb", "mongo") else []
+        )
         for name in RECIPES
     ],
 )
 def test_recipe_brings_the_rows_back(swarm, name):
     manager, (compose, client, (create, change, read)) = swarm[0], RECIPES[name]
     manager.docker("load", stdin=save_database(name.partition("-")[0]))
-    deploy(manager, name, compose)
+    deploy(manager, name, yaml.safe_dump(compose))
     run_client(manager, name, client, create)
 
     shell.run(manager, f"skep volume backup {name}_rows")
@@ -86,6 +163,44 @@ def test_recipe_brings_the_rows_back(swarm, name):
 
     assert run_client(manager, name, client, read) == "kept"
     manager.docker("stack", "rm", name)
+
+
+FOLDERS = """
+services:
+  db:
+    image: redis:8
+    user: redis
+    command: [sleep, "1000"]
+    stop_signal: SIGKILL
+    volumes: [{type: volume, source: rows, target: /data, volume: {subpath: a/b}}]
+    deploy:
+      labels: {skep.backup.dump: echo kept, skep.backup.load: cat >/data/$$2}
+  parent:
+    image: postgres:17
+    command: [sleep, "1000"]
+    stop_signal: SIGKILL
+    volumes: ["parent:/var/lib/postgresql"]
+    deploy:
+      labels: {skep.backup.dump: echo kept, skep.backup.load: tee $$PGDATA/rows $$PGDATA/../log}
+volumes: {rows: , parent: }
+"""
+
+
+@pytest.mark.usefixtures("s3")
+def test_load_fills_a_subpath_but_no_volume_of_the_image(swarm):
+    manager = swarm[0]
+    for name in ("redis", "postgres"):
+        manager.docker("load", stdin=save_database(name))
+    manager.docker("run", "--rm", "-v", "folders_rows:/v", "redis:8", "mkdir", "-p", "/v/a/b")
+    deploy(manager, "folders", FOLDERS)
+    shell.run(manager, "skep volume backup folders_rows folders_parent", timeout_s=200)
+
+    shell.run(manager, "skep volume restore folders_rows --replace", timeout_s=200)
+    shell.run(manager, "! skep volume restore folders_parent --replace 2>error", timeout_s=200)
+
+    assert run_client(manager, "folders", "cat /data/$1", "1000") == "kept"
+    assert "image, at /var/lib/postgresql/data," in (shell.home(manager) / "error").read_text()
+    manager.docker("stack", "rm", "folders")
 
 
 SHOP = """

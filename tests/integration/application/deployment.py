@@ -57,7 +57,9 @@ class Deployment:
 
     def query(self, sql):
         """Return the rows of a query, a line each."""
-        return self.run(f'docker exec shop_db.1 psql -XAtq shop -c "{sql}"').splitlines()
+        return self.run(
+            f'docker exec shop_db.1 psql -U postgres -XAtq shop -c "{sql}"'
+        ).splitlines()
 
     def list_migrations(self):
         """Return the version of each migration that has run, in order."""

@@ -1,4 +1,4 @@
-"""The images of the shop, made of this machine's Python and the real PostgreSQL and Redis."""
+"""The images of the shop, and stand-ins for official images, with the real database servers."""
 
 import io
 import os
@@ -27,31 +27,9 @@ _SHOP = ROOT / "examples/shop/shop.py"
 _APK = b"""#!/bin/sh
 test "$*" = "add --no-cache postgresql-client" && psql --version
 """
-_POSTGRES_ID = 70
+_HERE = Path(__file__).parent
+_USER_ID = 999
 _DATA = "/var/lib/postgresql/data"
-# It behaves as the official image's: an empty volume becomes a new database, without complaint.
-_START_POSTGRES = b"""#!/bin/sh -e
-if [ ! -e "$PGDATA/PG_VERSION" ]; then
-    initdb -N --no-locale --auth-local=trust --auth-host=scram-sha-256 \\
-        --pwfile="$POSTGRES_PASSWORD_FILE"
-    echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
-    pg_ctl -w -o "-h ''" start
-    for script in /docker-entrypoint-initdb.d/*.sql; do psql -v ON_ERROR_STOP=1 -f "$script"; done
-    pg_ctl -w stop
-fi
-exec postgres -h '*'
-"""
-_MYSQL_ID = 999
-_START_MYSQL = """#!/bin/sh -e
-if [ ! -e /var/lib/mysql/mysql ]; then {initialize}; fi
-password=$(cat "${{MYSQL_ROOT_PASSWORD_FILE:-$MARIADB_ROOT_PASSWORD_FILE}}")
-if [ ! -e /var/lib/mysql/shop ]; then
-    echo "ALTER USER root@localhost IDENTIFIED BY '$password';" >/tmp/init.sql
-    echo "CREATE DATABASE shop;" >>/tmp/init.sql
-    set -- --init-file=/tmp/init.sql
-fi
-exec {server} "$@"
-"""
 _LIST_MODULES = """
 import sys, shop, encodings.idna
 for module in [*sys.modules.values()]:
@@ -86,9 +64,9 @@ def make_hub_images():
 
 
 def save_database(name):
-    """Return an archive of the stand-in for `postgres`, `redis`, `mysql`, `mariadb` or `sqlite`."""
+    """Return an archive of the stand-in for a database's image."""
     makers = {"postgres": _make_postgres, "redis": _make_redis, "sqlite": _make_sqlite}
-    makers |= {"mysql": _make_mysql, "mariadb": _make_mariadb}
+    makers |= {"mysql": _make_mysql, "mariadb": _make_mariadb, "mongo": _make_mongo}
     return docker_archive([makers[name]()])
 
 
@@ -96,8 +74,7 @@ def _make_mysql():
     programs = [_find("mysql", name) for name in ("mysqld", "mysql", "mysqldump", "mysqladmin")]
     prefix = programs[0].parents[1]
     files = [prefix / "share/mysql/english", prefix / "lib/plugin/component_reference_cache.so"]
-    start = _START_MYSQL.format(initialize="mysqld --initialize-insecure", server="mysqld")
-    return _make_mysql_image("mysql:9", [_copy(programs, files)], start)
+    return _make_mysql_image("mysql:9", [_copy(programs, files)], "mysqld")
 
 
 def _make_mariadb():
@@ -111,23 +88,41 @@ def _make_mariadb():
     links.append(ImageFile("usr/share/mysql", str(prefix / "share/mysql")))
     libraries = [*prefix.glob("lib/*-linux-gnu/lib*.so.?")]
     layers = [_copy(programs, [prefix / "share/mysql", *libraries]), make_layer([script, *links])]
-    initialize = "mariadb-install-db --auth-root-authentication-method=normal"
-    start = _START_MYSQL.format(initialize=initialize, server="mariadbd")
     variable = f"LD_LIBRARY_PATH={libraries[0].parent}"
-    return _make_mysql_image("mariadb:10.11", layers, start, variable)
+    return _make_mysql_image("mariadb:10.11", layers, "mariadbd", variable)
 
 
-def _make_mysql_image(tag, layers, start, *variables):
-    user = f"mysql:x:{_MYSQL_ID}:{_MYSQL_ID}::/tmp:/bin/sh\n".encode()
+def _make_mysql_image(tag, layers, server, *variables):
     settings = b"[client]\nsocket=/tmp/sock\n[mysqld]\nsocket=/tmp/sock\ndatadir=/var/lib/mysql\n"
-    own = [
-        ImageFile("bin/start", start.encode()),
-        ImageFile("etc/passwd", PASSWD + user, 0o644),
-        ImageFile("etc/my.cnf", settings + b"pid-file=/tmp/pid\n", 0o644),
+    own = make_layer([ImageFile("etc/my.cnf", settings + b"pid-file=/tmp/pid\n", 0o644)])
+    config = {"Cmd": [server], "Env": ["PATH=/bin:/usr/bin", *variables]}
+    return _make_official(tag, "mysql", [*layers, own], ["/var/lib/mysql"], config)
+
+
+def _make_mongo():
+    names = ("mongod", "mongodump", "mongorestore", "mongoimport", "mongoexport")
+    script = f"#!{_PYTHON} -IS\n".encode() + (_HERE / "mongo_root.py").read_bytes()
+    layers = [
+        _copy([_find("mongodb", name) for name in names]),
+        _make_python_layer(),
+        make_layer([ImageFile("bin/create-root", script)]),
     ]
-    data = _make_data_folder("/var/lib/mysql", _MYSQL_ID)
-    config = {"Cmd": ["start"], "Env": ["PATH=/bin:/usr/bin", *variables]}
-    return ImageSpec([tag], [busybox_layer(), *layers, make_layer(own), data], config)
+    volumes = ["/data/db", "/data/configdb"]
+    return _make_official("mongo:8", "mongodb", layers, volumes, {"Cmd": ["mongod"]})
+
+
+def _make_official(tag, user, layers, volumes, config):
+    """Return an image that declares volumes, and whose entrypoint changes from root to `user`."""
+    scripts = (_HERE / f"entrypoints/{name}.sh" for name in ("functions", user))
+    account = f"{user}:x:{_USER_ID}:{_USER_ID}::/tmp:/bin/sh\n".encode()
+    own = [
+        ImageFile("bin/docker-entrypoint.sh", b"".join(path.read_bytes() for path in scripts)),
+        ImageFile("etc/passwd", PASSWD + account, 0o644),
+    ]
+    config |= {"Entrypoint": ["docker-entrypoint.sh"], "Volumes": {path: {} for path in volumes}}
+    return ImageSpec(
+        [tag], [busybox_layer(), *layers, make_layer(own), _make_folders(volumes)], config
+    )
 
 
 def _make_sqlite():
@@ -139,7 +134,6 @@ def _make_sqlite():
 
 
 def _make_postgres():
-    """Return PostgreSQL, with the volume that the official image declares."""
     names = ("postgres", "initdb", "pg_ctl", "pg_dump", "pg_dumpall", "pg_isready", "psql")
     programs = [_find("postgresql", name) for name in names]
     prefix = programs[0].parents[1]
@@ -148,26 +142,17 @@ def _make_postgres():
     files += [path for path in share.iterdir() if path.is_file()]
     files += [*share.glob("extension/plpgsql*"), *share.glob("timezonesets/*")]
     files += [*share.glob("tsearch_data/*"), share / "zoneinfo/UTC", share / "zoneinfo/GMT"]
-    user = f"postgres:x:{_POSTGRES_ID}:{_POSTGRES_ID}::/tmp:/bin/sh\n".encode()
-    own = [ImageFile("bin/start", _START_POSTGRES), ImageFile("etc/passwd", PASSWD + user, 0o644)]
-    layers = [busybox_layer(), _copy(programs, files), make_layer(own), _make_data_folder()]
-    config = {
-        "Cmd": ["start"],
-        "Env": ["PATH=/bin", f"PGDATA={_DATA}"],
-        "User": "postgres",
-        "StopSignal": "SIGINT",
-        "Volumes": {_DATA: {}},
-    }
-    return ImageSpec(["postgres:17"], layers, config)
+    sample = share / "postgresql.conf.sample"
+    own = ImageFile(str(sample)[1:], sample.read_bytes() + b"listen_addresses = '*'\n", 0o644)
+    layers = [_copy(programs, files), make_layer([own])]
+    config = {"Cmd": ["postgres"], "Env": ["PATH=/bin", f"PGDATA={_DATA}"], "StopSignal": "SIGINT"}
+    return _make_official("postgres:17", "postgres", layers, [_DATA], config)
 
 
 def _make_redis():
-    layers = [
-        busybox_layer(),
-        _copy([_find("redis", f"redis-{name}") for name in ("server", "cli")]),
-    ]
-    config = {"Cmd": ["redis-server"], "WorkingDir": "/data", "Volumes": {"/data": {}}}
-    return ImageSpec(["redis:8"], layers, config)
+    layer = _copy([_find("redis", f"redis-{name}") for name in ("server", "cli")])
+    config = {"Cmd": ["redis-server"], "WorkingDir": "/data"}
+    return _make_official("redis:8", "redis", [layer], ["/data"], config)
 
 
 def push_shop(registry, version):
@@ -210,10 +195,13 @@ def _copy(programs, files=()):
     return buffer.getvalue()
 
 
-def _make_data_folder(path=_DATA, owner=_POSTGRES_ID):
-    folder = tarfile.TarInfo(path[1:])
-    folder.type, folder.mode, folder.uid, folder.gid = tarfile.DIRTYPE, 0o700, owner, owner
+def _make_folders(volumes):
+    """Return a layer with the folders of the server's user. PostgreSQL's also owns the parent."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
-        tar.addfile(folder)
+        for path in [os.path.dirname(_DATA), _DATA] if _DATA in volumes else volumes:
+            folder = tarfile.TarInfo(path[1:])
+            folder.type, folder.mode = tarfile.DIRTYPE, 0o700 if path == _DATA else 0o755
+            folder.uid = folder.gid = _USER_ID
+            tar.addfile(folder)
     return buffer.getvalue()

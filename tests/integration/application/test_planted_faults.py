@@ -96,7 +96,7 @@ def worker_fault(shop, script, *flags):
 
 
 def psql(sql):
-    return f'docker exec shop_db.1 psql -XAtq shop -c "{sql}"'
+    return f'docker exec shop_db.1 psql -U postgres -XAtq shop -c "{sql}"'
 
 
 def test_slow_query(shop):
