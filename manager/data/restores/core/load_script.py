@@ -41,7 +41,6 @@ list_image_volumes() { find_image_volumes "$1" | while read -r point; do list "$
 say() { printf '%s\n' "$*" >&2; }
 fail() { say "$@"; exit 1; }
 """
-_ADVICE: Final = f"mount a volume there, with the same labels {BACKUP_DUMP} and {BACKUP_LOAD}"
 
 
 def build_load_script(
@@ -60,7 +59,9 @@ def build_load_script(
         after.append(
             f'[ "$(list_image_volumes {target})" = "$skep_image{n}" ] || fail '
             f'"the command has written to a volume of the image, at" $(find_image_volumes {target})'
-            + quote(f", which this restore does not replace: {_ADVICE}")
+            + quote(
+                ", which it cannot fill: mount the dump's volume at that path, and restore again"
+            )
         )
     for n, path in enumerate(other_paths):
         action = "fail" if any(is_below(path, target) for target in staged) else "say"
@@ -77,7 +78,10 @@ def build_load_script(
 
 def describe_lost_writes(path: str) -> str:
     """Return the line that the script prints if the command has written to one of `other_paths`."""
-    return f"the load has written to {path}, but these files are discarded: to keep them, {_ADVICE}"
+    return (
+        f"the load has written to {path}, but these files are discarded: if they are needed, a "
+        f"volume there needs the same labels {BACKUP_DUMP} and {BACKUP_LOAD}"
+    )
 
 
 def is_below(path: str, folder: str) -> bool:
