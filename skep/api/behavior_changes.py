@@ -863,6 +863,21 @@ NAMESAKE_BACKUPS: Final = _corrected_in_0_5(
     "gets no scheduled backup, and none before a deploy",
     "is backed up as its labels say",
 )
+LOADS_ELSEWHERE: Final = _corrected_in_0_5(
+    "a load command that leaves its volume unchanged, or writes to a volume below it",
+    "may count as a successful restore",
+    "fails the restore",
+)
+LOAD_ARGUMENTS: Final = _corrected_in_0_5(
+    "a load command",
+    "gets no arguments, and one volume",
+    "gets the service's arguments, and all restored volumes with the same dump and load",
+)
+BACKUP_TURNS: Final = _corrected_in_0_5(
+    "a dump that hangs",
+    "can hold up other scopes' backups and restores, and passes `skep status`",
+    "lets them pass, and is a warning after ten minutes",
+)
 
 
 def _list_rows() -> Iterator[BehaviorChange]:
