@@ -88,7 +88,7 @@ class DiskContainerFiles:
 
     async def resolve_paths(self, paths: Sequence[str]) -> dict[str, str]:
         """Map each host path to its real path, without symbolic links."""
-        return await asyncio.to_thread(lambda: {path: os.path.realpath(path) for path in paths})
+        return await resolve_paths(paths)
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         """Map each host path that resolves to a socket to its real path."""
@@ -186,6 +186,11 @@ def _unmount_shm(path: Path) -> None:
 def _remove(directory: Path, shm: Path) -> None:
     _unmount_shm(shm)
     shutil.rmtree(directory, ignore_errors=True)
+
+
+async def resolve_paths(paths: Sequence[str]) -> dict[str, str]:
+    """Resolve symbolic links in a thread, since a network file system may block."""
+    return await asyncio.to_thread(lambda: {path: os.path.realpath(path) for path in paths})
 
 
 def _is_socket(path: str) -> bool:

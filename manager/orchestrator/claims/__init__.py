@@ -6,6 +6,8 @@
     core/binding.py      reserves and binds claims, in the transactions that update their tasks
     core/placement.py    pins a pending task to its data's node, and explains why it waits
     core/admission.py    rejects or warns about unsafe specs, such as a second database replica
+    core/writers.py      declares the guards of a task's data, and foresees the node's refusal
+    core/findings.py     reports second writers that already run
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
     scheduler_hooks.py   plugs placement.py and binding.py into the scheduler
@@ -22,6 +24,6 @@ Invariants:
 - A claim outlives its tasks, its service and its node. Once it has volumes, only a user can
   release it.
 - The node refuses a task whose claimed volume is missing (agent/tasks/claimed_volumes.py).
-- The node keeps a sole writer apart from containers outside the swarm, by a label of the task
+- The node admits only the permitted writers of a task's data, by the task's labels
   (engine/containers/exclusive_mounts.py).
 """
