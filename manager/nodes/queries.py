@@ -18,7 +18,7 @@ from skep.api.filters import Filters
 from skep.api.paging import WHOLE_LIST, Page, PageRequest
 from skep.api.types.nodes import ManagerStatus, Node, NodeDescription, NodeRole, Reachability
 from skep.api.types.objects import ObjectVersion
-from skep.api.wire_version import VERSION, supported_version
+from skep.api.wire_version import TASK_VERSION, supported_version
 from skep.process.times import to_api_time
 
 _SUPPORTED_FILTERS = frozenset({"id", "label", "membership", "name", "node.label", "role"})
@@ -57,7 +57,7 @@ def _with_version_hint(description: NodeDescription) -> NodeDescription:
     The engine version is the only free-form text of a node that `docker node ls` shows.
     """
     engine = description.Engine
-    if not engine.EngineVersion or supported_version(description) >= VERSION:
+    if not engine.EngineVersion or supported_version(description) >= TASK_VERSION:
         return description
     annotated = replace(engine, EngineVersion=f"{engine.EngineVersion} (too old for some tasks)")
     return replace(description, Engine=annotated)

@@ -23,7 +23,9 @@ from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import NodeDescription, PluginDescription
 from skep.api.types.tasks import TaskStatus
 
-VERSION: Final = 3
+VERSION: Final = 4
+TASK_VERSION: Final = 3
+"""The newest version that a task can need. Version 4 adds only to the steps for volumes."""
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},

@@ -88,7 +88,7 @@ def test_assignments_omit_unsupported_tasks() -> None:
 
 
 def test_node_list_marks_outdated_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queries, "VERSION", 2)
+    monkeypatch.setattr(queries, "TASK_VERSION", 2)
 
     def engine_version(member) -> str:
         engine = replace(member.description.Engine, EngineVersion="0.1")
