@@ -2,6 +2,9 @@
 
 The secret is an env file with restic's variables. PEM blocks and lines of known hosts may follow,
 as `cat` and `ssh-keyscan` append them. Errors never quote a value.
+
+Compose's rules change `$$`, backslashes, ` #` and trailing blanks in a value. So a credential has
+up to two readings, and the node uses the one that opens the repository.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from skep.api.env_files import decode_text, parse_env_secret
+from skep.api.env_files import decode_text, map_literal_values, parse_env_secret
 from skep.api.errors import InvalidArgument
 from skep.api.types.volume_steps import RepositoryAccess
 
@@ -23,10 +26,10 @@ CLUSTER_KEY_VARIABLE: Final = "SKEP_CLUSTER_KEY"
 _LIMIT_BYTES: Final = 512 << 10
 
 _S3_KEYS: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+_S3_CREDENTIALS: Final = (*_S3_KEYS, "AWS_SESSION_TOKEN")
 # None of these runs a command or names a file of the node.
 _PASSED_VARIABLES: Final = (
-    *_S3_KEYS,
-    "AWS_SESSION_TOKEN",
+    *_S3_CREDENTIALS,
     "AWS_DEFAULT_REGION",
     "RESTIC_COMPRESSION",
     "RESTIC_PACK_SIZE",
@@ -105,7 +108,13 @@ def parse_repository(data: bytes) -> tuple[RepositoryAccess, str]:
     if len(data) > _LIMIT_BYTES:
         raise InvalidArgument(f"it is larger than {_LIMIT_BYTES} bytes")
     text = decode_text(data)
-    variables = parse_env_secret(_blank(_KNOWN_HOST, _blank(_PEM_BLOCK, text)).encode())
+    content = _blank(_KNOWN_HOST, _blank(_PEM_BLOCK, text)).encode()
+    variables = parse_env_secret(content)
+    literals = {
+        name: value
+        for name, value in map_literal_values(decode_text(content)).items()
+        if value != variables[name] and "\0" not in value
+    }
     _check_names(variables)
     for name in ("RESTIC_REPOSITORY", "RESTIC_PASSWORD"):
         if not variables.get(name):
@@ -117,6 +126,8 @@ def parse_repository(data: bytes) -> tuple[RepositoryAccess, str]:
         Address=variables["RESTIC_REPOSITORY"],
         Password=variables["RESTIC_PASSWORD"],
         Variables={name: variables[name] for name in _PASSED_VARIABLES if variables.get(name)},
+        LiteralPassword=literals.get("RESTIC_PASSWORD", ""),
+        LiteralVariables={name: literals[name] for name in _S3_CREDENTIALS if name in literals},
         CACertificates=certificates,
         SSHKey=key,
         KnownHosts=_collect_known_hosts(text, variables),
@@ -124,7 +135,7 @@ def parse_repository(data: bytes) -> tuple[RepositoryAccess, str]:
     _check_credentials(access)
     _check_tuning(access.Variables)
     cluster_key = variables.get(CLUSTER_KEY_VARIABLE, "")
-    if cluster_key == access.Password:
+    if cluster_key and cluster_key in (access.Password, access.LiteralPassword):
         raise InvalidArgument(
             f"{CLUSTER_KEY_VARIABLE} equals RESTIC_PASSWORD, which workers get: choose another key"
         )
@@ -133,6 +144,7 @@ def parse_repository(data: bytes) -> tuple[RepositoryAccess, str]:
 
 def hash_repository(access: RepositoryAccess) -> str:
     """Return a hash of a repository's address and credentials, by which to compare two secrets."""
+    access = msgspec.structs.replace(access, LiteralPassword="", LiteralVariables={})
     return sha256(msgspec.json.encode(access, order="sorted")).hexdigest()
 
 

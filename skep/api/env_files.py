@@ -63,11 +63,33 @@ class Assignment(NamedTuple):
 
 def iter_assignments(text: str) -> Iterator[Assignment]:
     """Yield the assignments in a Compose `.env` file, unexpanded. Errors: InvalidLine."""
+    return (assignment for assignment, _ in _iter_with_sources(text))
+
+
+def map_literal_values(text: str) -> dict[str, str]:
+    """Return the values of a valid secret exactly as written, apart from their enclosing quotes.
+
+    A value that refers to a variable is left out.
+    """
+    if text.lstrip().startswith("{"):
+        fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
+        sources = {name: bytes(raw).decode() for name, raw in fields.items()}
+        return {name: source for name, source in sources.items() if source[-1].isdigit()}
+    values = {}
+    for (_, name, value, is_literal), source in _iter_with_sources(text):
+        written = source[_match_end(_ASSIGNMENT, source, 0) :]
+        values[name] = quoted[0][1:-1] if (quoted := _QUOTED.match(written)) else written
+        if not is_literal and any(match[0] != "$$" for match in _REFERENCE.finditer(value or "")):
+            del values[name]
+    return values
+
+
+def _iter_with_sources(text: str) -> Iterator[tuple[Assignment, str]]:
     position, line = 0, 1
     while (start := _match_end(_BLANK, text, position)) < len(text):
         line += text.count("\n", position, start)
         assignment, position = _parse_assignment(text, start, line)
-        yield assignment
+        yield assignment, text[start:position]
         line += text.count("\n", start, position)
 
 

@@ -146,3 +146,34 @@ def test_any_text_gives_a_repository_or_a_clear_error(parts):
     except InvalidArgument as error:
         shown = error.message
     assert "hunter2" not in shown
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize(
+    ("text", "literal", "interpreted"),
+    [
+        ("pa$$word", "pa$$word", "pa$word"),
+        ("horse #7", "horse #7", "horse"),
+        ("grün\xa0 ", "grün\xa0 ", "grün"),
+        (r'"a\tb" # note', r"a\tb", "a\tb"),
+        (r"'a\'b'", r"a\'b", "a'b"),
+        (r"""' a$b$$ #"\n ' # note""", "", r' a$b$$ #"\n '),
+        ("a#b'c\\=", "", "a#b'c\\="),
+        ("${AWS_ACCESS_KEY_ID}", "", "id"),
+    ],
+)
+def test_credentials_keep_their_bytes_beside_the_reading_of_env_files(
+    text, literal, interpreted, encoding
+):
+    secret = f"{S3}RESTIC_PASSWORD={text}\r\nexport AWS_SESSION_TOKEN = {text}"
+
+    access, _ = parse_repository(secret.encode(encoding))
+
+    assert (access.LiteralPassword, access.Password) == (literal, interpreted)
+    assert access.LiteralVariables.get("AWS_SESSION_TOKEN", "") == literal
+
+
+def test_password_that_json_takes_for_a_number_keeps_its_digits():
+    access, _ = parse_repository(b'{"RESTIC_REPOSITORY": "/mnt", "RESTIC_PASSWORD": 12e3 }')
+
+    assert access.LiteralPassword == "12e3"
