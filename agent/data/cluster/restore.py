@@ -11,7 +11,9 @@ from agent.data.cluster.reader import Report, open_backup
 from engine.images.access.views import restrict_to_namespace
 from engine.images.env import ImagesEnv
 from engine.images.remove import delete_image
+from engine.images.tag import tag
 from skep.api.access.image_namespaces import split_namespace
+from skep.api.errors import SkepError
 from skep.api.types.cluster_backups import (
     BackupImage,
     RepositoryRestoreRequest,
@@ -36,6 +38,7 @@ async def restore_cluster(
     try:
         async with open_backup(request.Repository, request.Choice, data_root, report) as backup:
             await backup.read_images(importer.add)
+            await importer.add_tags(report)
             report(RestoreEvent(Message="Starting the manager"))
             node_id = await create_swarm(backup.path, backup.key)
     except BaseException:
@@ -59,6 +62,7 @@ class _Importer:
         self._env = env
         self._old_ids = {image.id for image in env.store.all()}
         self._old_names = set(env.store.by_reference())
+        self._images: list[BackupImage] = []
         self._ids: list[str] = []
         self._names: set[str] = set()
 
@@ -71,6 +75,20 @@ class _Importer:
 
         await run_to_completion(store())  # or `undo` could miss the image
         images.store.resolve(str(image.Grant.reference))
+        self._images.append(image)
+
+    async def add_tags(self, report: Report) -> None:
+        """Give the images their tags, except those that this node has used for other images."""
+        taken = set(map(split_namespace, self._old_names))
+        for image in self._images:
+            images, grant = restrict_to_namespace(self._env, image.Namespace), image.Grant
+            for tag_name in image.Tags:
+                if (image.Namespace, name := f"{grant.Repository}:{tag_name}") not in taken:
+                    self._names.add(name)
+                    try:
+                        await tag(images, str(grant.reference), grant.Repository, tag_name)
+                    except SkepError as error:
+                        report(RestoreEvent(Warning=f"cannot tag {name}: {error.message}"))
 
     async def undo(self) -> None:
         store = self._env.store

@@ -23,13 +23,17 @@ def get_image_key(digest: str, namespace: str, platform: str) -> str:
 
 
 class BackupImage(Struct, frozen=True, kw_only=True):
-    """One platform of a local image. `Namespace` is its access scope's; "" for the shared one."""
+    """One platform of a local image. `Namespace` is its access scope's; "" for the shared one.
+
+    Tags:  the tags to restore; only in a `StateSummary`.
+    """
 
     Key: str
     Name: str
     Grant: ImageGrant
     Namespace: str = ""
     Platform: str
+    Tags: tuple[str, ...] = ()
 
 
 class SnapshotOrigin(Struct, frozen=True, kw_only=True):

@@ -111,6 +111,6 @@ def test_images_keep_their_platforms_and_scopes_and_a_failed_restore_leaves_noth
         manifests = fresh.get(f"/images/{pinned['multi']}/json?manifests=1")["Manifests"]
         assert [manifest["Available"] for manifest in manifests] == [True, True]
         image_id = pinned["shop_app"].partition("@")[2]
-        path = f"/images/{image_id}/json"
-        assert [user.request("GET", path, host=fresh)[0] for user in (shop, blog)] == [200, 404]
+        for path in (f"/images/{image_id}/json", "/images/shop_app:latest/json"):
+            assert [user.request("GET", path, host=fresh)[0] for user in (shop, blog)] == [200, 404]
         assert "already part of a swarm" in shell.run(fresh, f"{RESTORE} good", exit_code=1)

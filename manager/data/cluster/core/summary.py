@@ -21,6 +21,7 @@ from skep.api.types.cluster_backups import (
     get_image_key,
 )
 from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.nodes import NodeRole
 from skep.api.types.volume_operations import VolumeOperationKind
 
 _COUNTED_KINDS = ("nodes", "services", "tasks", "networks", "secrets", "configs")
@@ -35,10 +36,15 @@ def summarize_state(view: View) -> StateSummary:
     """Describe a state that has a cluster."""
     cluster = next(iter(view.clusters))
     nodes = [_describe_node(view, node) for node in view.nodes if node.description.Hostname]
+    tags = _map_tags(view)
     return StateSummary(
         ClusterID=cluster.id,
         Counts=count_objects(view),
-        Images=[part for image in view.local_images for part in split_platforms(image)],
+        Images=[
+            part
+            for image in view.local_images
+            for part in split_platforms(image, tags.get(image.id, ()))
+        ],
         Nodes=sorted(nodes, key=lambda node: (node.Role, node.Hostname)),
         IsAutolocked=bool(cluster.unlock_key),
         Warnings=[*_warn_of_node_ids(view), *_warn_of_empty_starts(view)],
@@ -46,7 +52,7 @@ def summarize_state(view: View) -> StateSummary:
     )
 
 
-def split_platforms(image: LocalImage) -> list[BackupImage]:
+def split_platforms(image: LocalImage, tags: tuple[str, ...] = ()) -> list[BackupImage]:
     """Return the parts in which a repository has a local image."""
     grant = ImageGrant(
         Repository=image.repository,
@@ -61,9 +67,25 @@ def split_platforms(image: LocalImage) -> list[BackupImage]:
             Grant=grant,
             Namespace=image.namespace,
             Platform=platform,
+            Tags=tags,
         )
         for platform in image.platforms
     ]
+
+
+def _map_tags(view: View) -> dict[str, tuple[str, ...]]:
+    """Return the tags that managers had, by image; a tag belongs to its newest image.
+
+    A worker's tag is left out: on the new manager, it would hide that worker's later builds.
+    """
+    manager_ids = {node.id for node in view.nodes if node.role is NodeRole.MANAGER}
+    pairs = [(t, i) for i in view.local_images for t in i.tags if t.node_id in manager_ids]
+    pairs.sort(key=lambda pair: pair[0].tagged_ns)
+    newest = {(image.namespace, image.repository, tag.name): image.id for tag, image in pairs}
+    tags: dict[str, tuple[str, ...]] = {}
+    for (_, _, name), image_id in newest.items():
+        tags[image_id] = (*tags.get(image_id, ()), name)
+    return tags
 
 
 def _describe_node(view: View, node: Node) -> FormerNodeStatus:
