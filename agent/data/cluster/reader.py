@@ -100,8 +100,8 @@ async def open_backup(
         raise InvalidArgument(f"the repository's file does not set {CLUSTER_KEY_VARIABLE}")
     restic = Restic(access, work_dir)
     await _retry(restic.open, report)
-    entries = await _retry(partial(restic.list_snapshots, FILTER), report)
-    snapshot, warnings = choose_backup(read_snapshots(entries), choice)
+    entries, skipped = await _retry(partial(restic.list_readable, FILTER), report)
+    snapshot, warnings = choose_backup(read_snapshots(entries), choice, skipped)
     report(RestoreEvent(Message=f"Reading the backup of {describe_time(snapshot)}"))
     name = f"{VOLUME_PATH.lstrip('/')}/{STATE_FILE}"
     async with _fetch(restic, snapshot.ID, name, work_dir) as file:

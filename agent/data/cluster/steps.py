@@ -78,6 +78,8 @@ async def list_cluster_snapshots(
 ) -> list[ClusterSnapshot]:
     """List the snapshots of states and images."""
     restic = await _open(env, step.Repository)
+    if step.MayBePartial:
+        return read_snapshots((await restic.list_readable(FILTER)).snapshots)
     return read_snapshots(await restic.list_snapshots(FILTER))
 
 

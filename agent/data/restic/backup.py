@@ -6,7 +6,6 @@ open ──► Before ──► snapshot of the files, or of a dump ──► Af
 from __future__ import annotations
 
 import secrets
-from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,17 +14,20 @@ from agent.data.commands import CommandFailed
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic.client import BackupSummary, Restic
 from agent.data.restic.core.failures import IncompleteSnapshot
+from agent.data.restic.core.layout import LAYOUT_TAG, SNAPSHOT_TAG
 from agent.data.restic.core.snapshots import (
     RECEIPT_FILE,
     SnapshotSpec,
     build_backup_spec,
     build_receipt_spec,
 )
+from agent.data.restic.files import FileBackup
 from agent.data.restic.hooks import BackupCommands, run_hooks
 from agent.data.restic.losses import list_backup_losses, survey_volume
 from agent.data.restic.process import Write
 from agent.data.restic.survey import Survey
-from engine.volumes.staging import check_not_mounted, get_plain_volume
+from agent.data.safeguards.mounts import check_after_stop, check_before_stop
+from engine.volumes.staging import get_plain_volume
 from skep.api.errors import Conflict
 from skep.api.types.volume_steps import DUMP_FILE, BackUpVolume, Snapshot
 from skep.process.tasks import run_both
@@ -33,6 +35,11 @@ from skep.process.times import to_api_time
 
 _ATTEMPTS: Final = 3
 """A file that vanishes while restic reads its folder spoils a snapshot. A repetition is short."""
+_PASSWORD_WARNING: Final = (
+    "the repository's password is not RESTIC_PASSWORD as written, since its $$, backslashes, "  # noqa: S105 - no password
+    "comment or trailing blanks were interpreted: write the resulting password in single quotes, "
+    "so that plain restic gets it too"
+)
 
 
 async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgress) -> Snapshot:
@@ -50,23 +57,29 @@ async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgres
         SetID=step.SetID,
         SetVolumes=step.SetVolumes,
     )
-    await restic.open()
+    files = FileBackup(env, restic, step)
     if step.IsWarmUp:
-        with suppress(IncompleteSnapshot):
-            await restic.back_up_folder(env.build_mount(step.Volume), spec, progress.update)
+        check_before_stop(env, step.Volume, allows_readers=True)
+    await (restic.open() if step.Dump else run_both(restic.open(), files.prepare()))
+    if step.IsWarmUp:
+        await files.save(spec, progress.update)
+        check_before_stop(env, step.Volume, allows_readers=True)
         return snapshot
-    warnings: list[str] = []
-    entry_count = 0
+    warnings, entry_count, layout = list[str](), 0, ""
     async with run_hooks(env, step) as commands:
         if step.Dump:
             summary = await _save_dump(restic, commands, step, spec, progress)
         else:
-            summary, found = await _save_files(env, restic, step, spec, progress)
-            warnings, entry_count = await list_backup_losses(found), found["entry_count"]
+            summary, found = await _save_files(env, files, step, spec, progress)
+            warnings = await list_backup_losses(found)
+            entry_count, layout = found.entry_count, found.layout.to_text()
+    warnings += [f"the snapshot lacks metadata: {summary.skipped}"] if summary.skipped else []
+    warnings += [] if restic.has_literal_password else [_PASSWORD_WARNING]
     size_bytes, file_count = summary.total_bytes_processed, summary.total_files_processed
     receipt = build_receipt_spec(step, token, size_bytes, file_count, entry_count)
+    tags = receipt.tags | {SNAPSHOT_TAG: summary.snapshot_id[:8], LAYOUT_TAG: layout}
     _, snapshot_id = await run_both(
-        _save_receipt(restic, receipt, summary.snapshot_id),
+        _save_receipt(restic, replace(receipt, tags=tags), summary.snapshot_id),
         restic.find_full_id(summary.snapshot_id),
     )
     progress.update(size_bytes, size_bytes)
@@ -81,26 +94,25 @@ async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgres
 
 
 async def _save_files(
-    env: DataEnv, restic: Restic, step: BackUpVolume, spec: SnapshotSpec, progress: StepProgress
+    env: DataEnv, files: FileBackup, step: BackUpVolume, spec: SnapshotSpec, progress: StepProgress
 ) -> tuple[BackupSummary, Survey]:
     """Return the summary of a complete snapshot, and the survey of the volume."""
     record, mount = get_plain_volume(env.volumes, step.Volume), env.build_mount(step.Volume)
 
     async def save() -> BackupSummary:
-        for _ in range(_ATTEMPTS - 1):
-            with suppress(IncompleteSnapshot):
-                return await restic.back_up_folder(mount, spec, progress.update)
-        try:
-            return await restic.back_up_folder(mount, spec, progress.update)
-        except IncompleteSnapshot as error:
-            advice = "If the service keeps deleting files, back it up with a dump, hooks or a stop"
-            raise IncompleteSnapshot(f"{error.message}. {advice}") from None
+        for attempt in range(_ATTEMPTS):
+            if attempt:
+                await files.prepare()
+            if not (summary := await files.save(spec, progress.update)).error:
+                return summary
+        advice = "If the service keeps deleting files, back it up with a dump, hooks or a stop"
+        raise IncompleteSnapshot(f"{summary.error}. {advice}")
 
     if step.IsStopped:
-        check_not_mounted(env.volumes, step.Volume)
+        check_after_stop(env, step.Volume, allows_readers=True)
     result = await run_both(save(), survey_volume(mount))
     if step.IsStopped:
-        check_not_mounted(env.volumes, step.Volume)
+        check_after_stop(env, step.Volume, allows_readers=True)
     if (
         current := env.volumes.store.find(step.Volume)
     ) is None or current.created != record.created:

@@ -7,11 +7,13 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal, NamedTuple
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from agent.data.restic.core.failures import (
+    IncompleteSnapshot,
+    PartialListing,
     RepositoryMissing,
     ResticFailed,
 )
@@ -28,7 +30,6 @@ from skep.process.tasks import run_to_completion
 from skep.process.times import to_api_time
 
 _RESET_HINT: Final = "If that is intended, run `skep volume check --reset SECRET`"
-_INIT_TIMEOUT_S: Final = 120.0
 _MAX_IDS_PER_COMMAND: Final = 2000
 _RESTORE_ROOT: Final = "/skep-restore"
 _SPARSE_VERSION: Final = (0, 15, 0)
@@ -36,11 +37,29 @@ _SNAPSHOT_ID: Final = re.compile(r"[0-9a-f]{8,64}")
 
 
 class BackupSummary(Struct, frozen=True):
-    """The last message of `restic backup`. restic 0.14 shortens the id: see `find_full_id`."""
+    """The last message of `restic backup`. restic 0.14 shortens the id: see `find_full_id`.
+
+    error:    names the files that the snapshot lacks.
+    skipped:  names the extended attributes that it lacks.
+    """
 
     snapshot_id: str
     total_files_processed: int
     total_bytes_processed: int
+    error: str = ""
+    skipped: str = ""
+
+
+class Listing(NamedTuple):
+    """The snapshots that restic could read. `skipped` names the others; "" if there are none."""
+
+    snapshots: list[ResticSnapshot]
+    skipped: str
+
+
+class _Stats(Struct, frozen=True):
+    total_size: int = 0
+    total_uncompressed_size: int = 0
 
 
 async def read_version() -> tuple[int, ...]:
@@ -48,6 +67,11 @@ async def read_version() -> tuple[int, ...]:
     result = await run_command(find_program("restic"), "version", timeout_s=OPEN_TIMEOUT_S, env={})
     match = re.match(rb"restic (\d+)\.(\d+)\.(\d+)", result.stdout)
     return tuple(map(int, match.groups())) if match else (0, 0, 0)
+
+
+async def can_restore_holes() -> bool:
+    """Return whether restic restores zeros as holes. Errors: ProgramMissing, OSError."""
+    return await read_version() >= _SPARSE_VERSION
 
 
 class Restic:
@@ -71,7 +95,7 @@ class Restic:
         """
         expected = self._access.ID
         try:
-            found = await self._runner.read_id()
+            found = await self._runner.log_in()
         except RepositoryMissing as error:
             if expected:
                 raise RepositoryMissing(
@@ -81,7 +105,7 @@ class Restic:
             if not may_create:
                 raise
             # Interrupted, it would leave a key without a configuration, which blocks the next try.
-            await run_to_completion(self._runner.run_briefly(Invocation(["init"]), _INIT_TIMEOUT_S))
+            await run_to_completion(self._runner.create())
             found = await self._runner.read_id()
         if expected and found != expected:
             raise Conflict(
@@ -91,29 +115,72 @@ class Restic:
             )
         return found
 
-    async def back_up_folder(
-        self, mount: VolumeMount, spec: SnapshotSpec, report: Report | None = None
+    @property
+    def has_literal_password(self) -> bool:
+        """Whether the opened repository has the password exactly as the secret spells it."""
+        return self._runner.has_literal_password
+
+    async def back_up_folder(self, mount: VolumeMount, spec: SnapshotSpec) -> BackupSummary:
+        """Save all of a folder under the path `VOLUME_PATH`. Errors: IncompleteSnapshot."""
+        return _require_complete(await self.back_up_changes(mount, spec, ""))
+
+    async def back_up_changes(
+        self,
+        mount: VolumeMount,
+        spec: SnapshotSpec,
+        parent_id: str,
+        excluded: Sequence[str] = (),
+        report: Report | None = None,
     ) -> BackupSummary:
-        """Save a folder under the path `VOLUME_PATH`. Errors: IncompleteSnapshot."""
-        return await self._back_up(Invocation([VOLUME_PATH], mount), spec, report)
+        """Save a folder's readable files; those with the parent's times are taken from there.
+
+        restic never searches for a parent itself: any damaged snapshot would fail the search.
+        """
+        parent = f"--parent={_check_id(parent_id)}" if parent_id else "--force"
+        arguments = [parent, *(f"--exclude={VOLUME_PATH}/{pattern}" for pattern in excluded)]
+        try:
+            return await self._back_up(Invocation([*arguments, VOLUME_PATH], mount), spec, report)
+        except ResticFailed:
+            if not parent_id or (await self._list([parent_id])).snapshots:
+                raise
+        return await self.back_up_changes(mount, spec, "", excluded, report)
 
     async def back_up_stream(
         self, name: str, produce: Produce, spec: SnapshotSpec, report: Report | None = None
     ) -> BackupSummary:
         """Save a stream as the file `/NAME`. If `produce` fails, restic saves no snapshot."""
         arguments = ["--stdin", f"--stdin-filename={name}", "--force"]
-        return await self._back_up(Invocation(arguments, produce=produce), spec, report)
+        source = Invocation(arguments, produce=produce)
+        return _require_complete(await self._back_up(source, spec, report))
 
     async def list_snapshots(self, tags: dict[str, str] | None = None) -> list[ResticSnapshot]:
-        """Return the snapshots that have all of these tags, complete or not."""
+        """Return all snapshots that have these tags, complete or not. Errors: PartialListing."""
+        snapshots, skipped = await self.list_readable(tags)
+        if skipped:
+            raise PartialListing(skipped)
+        return snapshots
+
+    async def list_readable(self, tags: dict[str, str] | None = None) -> Listing:
+        """List the readable snapshots that have these tags. Delete and choose nothing by this."""
         filters = [f"--tag={format_tags(tags)}"] if tags else []
-        return await self._list(filters)
+        if not (listing := await self._list(filters)).skipped:
+            return listing
+        # The damage may be in the cache, or another node may just have deleted the snapshot.
+        return await self._list([*filters, "--no-cache"])
+
+    async def measure(self, snapshot_id: str, mode: Literal["restore-size", "raw-data"]) -> int:
+        """Return the bytes of a snapshot's files, or of its distinct data; 0 if unreadable."""
+        output = OutputBuffer()
+        arguments = ["stats", "--no-lock", "--json", f"--mode={mode}", _check_id(snapshot_id)]
+        await self._runner.run(Invocation(arguments, consume=output.feed))
+        stats = decode_output(output.content.strip().rpartition(b"\n")[2], _Stats)
+        return max(stats.total_size, stats.total_uncompressed_size)
 
     async def find_full_id(self, snapshot_id: str) -> str:
         """Return a snapshot's id in the form that `list_snapshots` has."""
         if len(snapshot_id) == 64:
             return snapshot_id
-        match await self._list([_check_id(snapshot_id)]):
+        match (await self._list([_check_id(snapshot_id)])).snapshots:
             case [snapshot]:
                 return snapshot.id
         raise Unavailable(f"the repository {self._address} does not list its new snapshot")
@@ -125,7 +192,7 @@ class Restic:
 
         Like all reads, it takes no lock: a prune can make it fail, but never give it wrong data.
         """
-        is_sparse = await read_version() >= _SPARSE_VERSION
+        is_sparse = await can_restore_holes()
         arguments = ["restore", _check_id(snapshot_id), "--no-lock", "--json", "--verify"]
         arguments += [f"--target={_RESTORE_ROOT}", *(["--sparse"] if is_sparse else [])]
         # All else below the target is read-only, whatever paths a snapshot has.
@@ -142,13 +209,11 @@ class Restic:
         """Delete snapshots, but not their data."""
         ids = [_check_id(snapshot_id) for snapshot_id in snapshot_ids]
         for start in range(0, len(ids), _MAX_IDS_PER_COMMAND):
-            await self._runner.run_locked(
-                Invocation(["forget", *ids[start:][:_MAX_IDS_PER_COMMAND]])
-            )
+            await self._delete(["forget", *ids[start:][:_MAX_IDS_PER_COMMAND]])
 
     async def prune(self) -> None:
         """Delete the data that no snapshot uses."""
-        await self._runner.run_locked(Invocation(["prune"]))
+        await self._delete(["prune"])
 
     async def check(self, part: int, parts: int) -> None:
         """Check the repository's structure, and read a part of its data."""
@@ -160,13 +225,20 @@ class Restic:
             # Another user's prune looks like damage.
             await self._runner.run_locked(Invocation(arguments))
 
-    async def _list(self, filters: list[str]) -> list[ResticSnapshot]:
+    async def _delete(self, arguments: list[str]) -> None:
+        if skipped := await self._runner.run_locked(Invocation(arguments)):
+            raise ResticFailed(
+                f"restic {arguments[0]} has left files in the repository {self._address}: {skipped}"
+            )
+
+    async def _list(self, filters: list[str]) -> Listing:
         output = OutputBuffer()
         arguments = ["snapshots", "--no-lock", "--json", *filters]
-        await self._runner.run(Invocation(arguments, consume=output.feed))
+        skipped = await self._runner.run(Invocation(arguments, consume=output.feed))
         if output.content.strip() == b"null":
-            return []
-        return await asyncio.to_thread(decode_output, output.content, list[ResticSnapshot])
+            return Listing([], skipped)
+        snapshots = await asyncio.to_thread(decode_output, output.content, list[ResticSnapshot])
+        return Listing(snapshots, skipped)
 
     async def _back_up(
         self, source: Invocation, spec: SnapshotSpec, report: Report | None
@@ -175,8 +247,21 @@ class Restic:
         arguments = ["backup", "--json", f"--host={spec.host}", f"--time={time}"]
         arguments += [f"--tag={format_tags(spec.tags)}", *source.arguments]
         reader = StatusReader(report)
-        await self._runner.run_locked(replace(source, arguments=arguments, consume=reader.feed))
-        return decode_output(reader.summary, BackupSummary)
+        invocation = replace(source, arguments=arguments, consume=reader.feed)
+        try:
+            error, skipped = "", await self._runner.run_locked(invocation)
+        except IncompleteSnapshot as failure:
+            if not reader.summary:
+                raise
+            error, skipped = failure.message, ""
+        summary = decode_output(reader.summary, BackupSummary)
+        return structs.replace(summary, error=error, skipped=skipped)
+
+
+def _require_complete(summary: BackupSummary) -> BackupSummary:
+    if summary.error:
+        raise IncompleteSnapshot(summary.error)
+    return summary
 
 
 def _check_id(snapshot_id: str) -> str:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 
 from agent.data.env import DataEnv, StepProgress
-from agent.data.restic.client import Restic
-from agent.data.restic.losses import list_restore_losses, survey_volume
+from agent.data.restic.client import Restic, can_restore_holes
+from agent.data.restic.core.failures import ResticFailed
+from agent.data.restic.core.layout import LAYOUT_TAG, SNAPSHOT_TAG, Layout, parse_layout
+from agent.data.restic.losses import finish_restore, list_restore_losses
 from agent.data.safeguards.space import check_space, stop_at_reserve
 from agent.data.sandbox.process import VolumeMount
 from engine.volumes.staging import create_staging
-from skep.api.errors import Internal
+from skep.api.errors import Internal, NoSpaceLeft
 from skep.api.types.volume_steps import DUMP_FILE, FetchSnapshot, Snapshot, StepDone
 from skep.process import linux
 from skep.process.tasks import finish_in_thread
@@ -30,21 +33,56 @@ async def fetch_snapshot(env: DataEnv, step: FetchSnapshot, progress: StepProgre
     )
     mount = env.build_mount(name, is_writable=True)
     progress.update(0, step.Snapshot.SizeBytes)
-    fetch = _fetch_dump if step.Snapshot.IsDump else _fetch_files
-    await check_space(env, name, step.Snapshot.SizeBytes)
-    warnings = await stop_at_reserve(env, name, fetch(restic, step.Snapshot, mount, progress))
+    if step.Snapshot.IsDump:
+        await check_space(env, name, step.Snapshot.SizeBytes)
+        work = _fetch_dump(restic, step.Snapshot, mount, progress)
+    else:
+        layout = await _find_layout(restic, step.Snapshot)
+        await _check_files_fit(env, name, restic, step.Snapshot, layout)
+        work = _fetch_files(restic, step, layout, mount, progress)
+    warnings = await stop_at_reserve(env, name, work)
     await finish_in_thread(linux.syncfs, mount.path)
     progress.update(step.Snapshot.SizeBytes, step.Snapshot.SizeBytes)
     return StepDone(warnings)
 
 
+async def _find_layout(restic: Restic, snapshot: Snapshot) -> Layout | None:
+    """Return the layout in a snapshot's receipt. Receipts of release 0.4.0 have none."""
+    with suppress(ResticFailed):  # another snapshot's damage must not prevent this restore
+        match (await restic.list_readable({SNAPSHOT_TAG: snapshot.ID[:8]})).snapshots:
+            case [receipt]:
+                return parse_layout(receipt.get_tag(LAYOUT_TAG))
+    return None
+
+
+async def _check_files_fit(
+    env: DataEnv, name: str, restic: Restic, snapshot: Snapshot, layout: Layout | None
+) -> None:
+    """Refuse files that cannot fit. A snapshot's size is too high: it counts holes and links."""
+    has_holes, inode_count = await can_restore_holes(), layout.inode_count if layout else 0
+    if layout and (has_holes or layout.sparse == []):
+        await check_space(env, name, layout.disk_bytes, inode_count)
+        return
+    try:
+        await check_space(env, name, snapshot.SizeBytes, inode_count)
+    except NoSpaceLeft:
+        least_bytes = await restic.measure(snapshot.ID, "raw-data" if has_holes else "restore-size")
+        await check_space(env, name, least_bytes, inode_count)
+
+
 async def _fetch_files(
-    restic: Restic, snapshot: Snapshot, mount: VolumeMount, progress: StepProgress
+    restic: Restic,
+    step: FetchSnapshot,
+    layout: Layout | None,
+    mount: VolumeMount,
+    progress: StepProgress,
 ) -> list[str]:
-    has_holes = await restic.restore_folder(snapshot.ID, mount, progress.update)
-    found = await survey_volume(mount, punches_holes=not has_holes)
-    _compare(snapshot, "files", found["file_count"], snapshot.FileCount)
-    return list_restore_losses(found)
+    has_holes = await restic.restore_folder(step.Snapshot.ID, mount, progress.update)
+    found = await finish_restore(
+        mount, layout, punches_holes=not has_holes, is_background=step.IsBackground
+    )
+    _compare(step.Snapshot, "files", found.file_count, step.Snapshot.FileCount)
+    return list_restore_losses(found, layout)
 
 
 async def _fetch_dump(

@@ -52,9 +52,10 @@ class Invocation:
 
 async def run_restic(
     access: RepositoryAccess, cache: Path, invocation: Invocation, hostname: str = ""
-) -> None:
-    """Run a command to its successful end. `hostname` is the name in its lock.
+) -> str:
+    """Run a command to its successful end; return its report of what it has skipped, or "".
 
+    hostname:  the name in its lock.
     Errors:  those of `ErrorLog`, `produce` and `consume`; ProgramMissing, OSError.
     """
     errors = ErrorLog(access)
@@ -84,18 +85,19 @@ async def run_restic(
             for line in (await asyncio.to_thread(Path(ssh_log).read_bytes)).splitlines():
                 errors.add(line.decode(errors="replace"))
             raise errors.to_error(invocation.arguments[0], exit_code)
+    return errors.describe_skipped()
 
 
 def _build_variables(access: RepositoryAccess, cache: Path) -> dict[str, str]:
     """Return restic's environment. Blocks while it tests whether a server needs the proxy."""
     location = parse_location(access.Address)
     proxy = get_proxy_if_needed(location.url) if location.kind is RepositoryKind.S3 else ""
+    given = {"RESTIC_REPOSITORY": access.Address, "RESTIC_PASSWORD": access.Password}
     return {
         **{name: os.environ[name] for name in _INHERITED_VARIABLES if name in os.environ},
         **({"HTTP_PROXY": proxy, "HTTPS_PROXY": proxy} if proxy else {}),
-        **access.Variables,
-        "RESTIC_REPOSITORY": access.Address,
-        "RESTIC_PASSWORD": access.Password,
+        # restic gets UTF-8, whatever the daemon's locale.
+        **{name: os.fsdecode(text.encode()) for name, text in (access.Variables | given).items()},
         "RESTIC_CACHE_DIR": str(cache),
         "RESTIC_PROGRESS_FPS": "1",
         "TMPDIR": str(cache),

@@ -7,11 +7,14 @@ import asyncio
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic.client import Restic
 from agent.data.restic.core import snapshots
+from agent.data.restic.core.failures import PartialListing
+from skep.api.errors import Conflict
 from skep.api.types.volume_steps import (
     CheckRepository,
     ForgetSnapshots,
     ListSnapshots,
     OpenRepository,
+    PartialSnapshots,
     RepositoryInfo,
     Snapshot,
     StepDone,
@@ -28,12 +31,15 @@ async def open_repository(
 
 async def list_snapshots(
     env: DataEnv, step: ListSnapshots, _progress: StepProgress
-) -> list[Snapshot]:
-    """Return the complete snapshots of all clusters."""
+) -> list[Snapshot] | PartialSnapshots:
+    """Return the complete snapshots of all clusters. Errors: PartialListing."""
     restic = Restic(step.Repository, env.data_root)
     await restic.open()
-    found = await restic.list_snapshots(snapshots.build_volume_filter(step.Volume))
-    return await asyncio.to_thread(snapshots.select_complete, found)
+    found, skipped = await restic.list_readable(snapshots.build_volume_filter(step.Volume))
+    if skipped and not step.MayBePartial:
+        raise PartialListing(skipped)
+    complete = await asyncio.to_thread(snapshots.select_complete, found)
+    return PartialSnapshots(complete, PartialListing(skipped).message) if skipped else complete
 
 
 async def forget_snapshots(
@@ -43,9 +49,16 @@ async def forget_snapshots(
     restic = Restic(step.Repository, env.data_root)
     await restic.open()
     found = await restic.list_snapshots()
+    if step.KnownIDs and not found:
+        # restic takes a missing folder for an empty one, and its prune would delete all data.
+        raise Conflict(
+            "the repository lists no snapshot, although it has had backups: put back its folder "
+            "`snapshots`, or take a new backup"
+        )
     ids = await asyncio.to_thread(snapshots.select_forgotten, found, step.IDs)
     if step.Prune:
-        ids += await asyncio.to_thread(snapshots.select_unfinished, found, step.WriterID)
+        unfinished = await asyncio.to_thread(snapshots.select_unfinished, found, step.WriterID)
+        ids += set(unfinished) - set(step.KnownIDs)
     await restic.forget(sorted(set(ids)))
     if step.Prune:
         await restic.prune()

@@ -16,7 +16,7 @@ from agent.health.disks import read_space
 from engine.containers.stop import kill
 from engine.volumes.record import VolumeRecord
 from engine.volumes.staging import discard_staging
-from skep.api.errors import NoSpaceLeft, SkepError
+from skep.api.errors import Internal, NoSpaceLeft, SkepError
 from skep.api.labels.table.services import VOLUME_BACKGROUND
 from skep.api.types.volume_steps import STAGING_PREFIX
 from skep.process.tasks import wait_first
@@ -44,7 +44,13 @@ async def stop_at_reserve(env: DataEnv, name: str, work: Awaitable[T]) -> T:
             delay_s = await _check(env, name, reserve)
             await asyncio.sleep(delay_s)
 
-    return await wait_first(work, watch())
+    try:
+        result = await wait_first(work, watch())
+    except Internal:
+        await check_space(env, name)  # a program may have met the full disk between two checks
+        raise
+    await check_space(env, name)
+    return result
 
 
 async def guard_staging_tasks(env: DataEnv) -> NoReturn:

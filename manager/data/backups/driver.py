@@ -25,7 +25,7 @@ from manager.state.queries.volume_ids import (
     find_backup_record,
 )
 from manager.state.refs import get_cluster
-from skep.api.types.volume_steps import BackUpVolume, ListSnapshots, Snapshot
+from skep.api.types.volume_steps import SNAPSHOT_LISTING, BackUpVolume, ListSnapshots, Snapshot
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
@@ -128,12 +128,13 @@ async def _find_earlier_snapshot(
     operation = run.operation
     if not (time_ns := operation.backups[volume].time_ns):
         return None
-    step = ListSnapshots(Repository=repository.access, Volume=volume)
+    step = ListSnapshots(Repository=repository.access, Volume=volume, MayBePartial=True)
     own = (get_writer_id(run.view()), operation.owner, time_ns // SECOND_NS)
     # An earlier operation may have written a snapshot in the same second.
     record = find_backup_record(run.view(), volume, operation.owner)
     known_id = record.last_good.snapshot_id if record and record.last_good else ""
-    for snapshot in reversed(await run.step(operation.source_node_id, step, list[Snapshot])):
+    listing = await run.step(operation.source_node_id, step, SNAPSHOT_LISTING)
+    for snapshot in reversed(listing if isinstance(listing, list) else listing.Snapshots):
         if (snapshot.WriterID, snapshot.Owner, from_api_time(snapshot.Time) // SECOND_NS) == own:
             return None if known_id == snapshot.ID else snapshot
     return None

@@ -59,12 +59,15 @@ class PruneDriver(_UpkeepDriver):
         else:
             ids = list_expired_ids(run.view(), name, past)
             await run.report(f"deleting the expired snapshots of {name}")
+        known = (record.last_good for record in run.view().volume_backups)
+        known_ids = {good.snapshot_id for good in known if good and good.repository_id == access.ID}
         for start in range(0, max(len(ids), 1), _MAX_IDS_PER_STEP):
             end = start + _MAX_IDS_PER_STEP
             step = ForgetSnapshots(
                 Repository=access,
                 IDs=ids[start:end],
                 Prune=end >= len(ids),
+                KnownIDs=sorted(known_ids - set(ids)),
                 WriterID=get_writer_id(run.view()),
             )
             await run.step(node_id, step, StepDone)

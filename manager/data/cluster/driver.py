@@ -59,7 +59,8 @@ class ClusterBackupDriver(Driver):
         check_repository(run.view(), repository)
         node_id = choose_repository_node(run.view(), repository).id
         repository = await open_repository(run, repository, node_id, may_create=True)
-        step = ListClusterSnapshots(Repository=repository.access)
+        # An image whose snapshot is unreadable is written again.
+        step = ListClusterSnapshots(Repository=repository.access, MayBePartial=True)
         snapshots = await run.step(node_id, step, list[ClusterSnapshot])
         image_ids = self._written.setdefault(f"{run.id} {repository.access.ID}", {})
         image_ids |= map_reusable_images(select_own(snapshots, get_writer_id(run.view())))

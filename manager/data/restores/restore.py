@@ -10,6 +10,7 @@ from manager.data.restores.snapshots import find_repository, read_snapshots
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.tunnel.tunnels import OpenStream
+from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
 
@@ -23,14 +24,20 @@ async def restore_volume(
     """
     check_request(request)
     snapshots: list[StoredSnapshot] = []
+    problems: list[str] = []
     if not request.Copy:
         view = await env.store.read_current()
         repository = find_repository(view, env.rights, request.Volume, request.Repository)
-        snapshots = await read_snapshots(env, open_stream, repository, request.Volume, "export")
+        snapshots = await read_snapshots(
+            env, open_stream, repository, request.Volume, "export", problems
+        )
+    if problems and not request.Snapshot:
+        raise Conflict(f"{problems[0]}. To restore a readable snapshot, name it with --snapshot")
     operation_id = new_object_id()
 
     def change(tx: Transaction) -> RestorePlan:
-        return plan_restore(tx, env.rights, request, snapshots, operation_id)
+        plan = plan_restore(tx, env.rights, request, snapshots, operation_id)
+        return replace(plan, Warnings=[*problems, *plan.Warnings])
 
     if request.DryRun:
         return replace(await env.store.dry_run(change), OperationID="")

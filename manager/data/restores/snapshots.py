@@ -30,6 +30,7 @@ from manager.state.objects.node import Node
 from manager.state.queries.data_owners import (
     get_scope_id,
 )
+from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.scopes import find_stack_scope
 from manager.tunnel.tunnels import OpenStream
@@ -38,7 +39,8 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.types.restores import LIST_TIMEOUT_S, SnapshotList
-from skep.api.types.volume_steps import ListSnapshots, Snapshot
+from skep.api.types.volume_steps import SNAPSHOT_LISTING, ListSnapshots, PartialSnapshots
+from skep.process.printable import sanitize_line
 
 
 def find_repository(
@@ -60,22 +62,39 @@ def find_repository(
 
 
 async def read_snapshots(
-    env: ClusterEnv, open_stream: OpenStream, repository: Repository, volume: str, action: Action
+    env: ClusterEnv,
+    open_stream: OpenStream,
+    repository: Repository,
+    volume: str,
+    action: Action,
+    problems: list[str] | None = None,
 ) -> list[StoredSnapshot]:
     """Return the snapshots of one volume or of all, on which the user has a right.
 
+    problems:  accept a partial listing, and append a message about it here.
     Errors:  Conflict, with the reason why the repository cannot be read.
     """
     view = env.store.view().unfiltered
-    step = ListSnapshots(Repository=repository.access)
+    step = ListSnapshots(Repository=repository.access, MayBePartial=problems is not None)
     try:
         async with asyncio.timeout(LIST_TIMEOUT_S):
             node = _choose_node(view, repository, volume)
-            snapshots = await run_step(open_stream, node, step, list[Snapshot])
+            snapshots = await run_step(open_stream, node, step, SNAPSHOT_LISTING)
     except (Conflict, Unavailable, TimeoutError) as error:
         reason = str(error) or f"it has not answered within {LIST_TIMEOUT_S:g} s"
         raise Conflict(f"cannot read the repository {repository.secret}: {reason}") from error
-    stored = [StoredSnapshot(s, repository.secret, repository.owner) for s in snapshots if s.Volume]
+    if isinstance(snapshots, PartialSnapshots):
+        problem = f"the repository {repository.secret}: {sanitize_line(snapshots.Problem, 2000)}"
+        if problems is None:
+            raise Conflict(problem)
+        problems.append(problem)
+        snapshots = snapshots.Snapshots
+    old_node = "" if has_engine_0_5(node) else node.display_name
+    stored = [
+        StoredSnapshot(s, repository.secret, repository.owner, old_node=old_node)
+        for s in snapshots
+        if s.Volume
+    ]
     return link_sets(mark_origins(view, select_permitted(view, env.rights, action, stored)), volume)
 
 
@@ -96,7 +115,7 @@ async def list_snapshots(
 
     async def read(repository: Repository) -> list[StoredSnapshot]:
         try:
-            return await read_snapshots(env, open_stream, repository, volume, "list")
+            return await read_snapshots(env, open_stream, repository, volume, "list", failures)
         except Conflict as error:
             failures.append(error.message)
             return []

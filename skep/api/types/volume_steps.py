@@ -6,7 +6,7 @@ interruption. Not in Docker's API, and not for clients.
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, cast
 
 from msgspec import Raw, Struct, field
 
@@ -283,6 +283,11 @@ class PartialSnapshots(Struct, frozen=True):
     Snapshots: list[Snapshot]
     Problem: str
 
+
+SNAPSHOT_LISTING: Final = cast(
+    "type[list[Snapshot] | PartialSnapshots]", list[Snapshot] | PartialSnapshots
+)
+"""The result of `ListSnapshots` with `MayBePartial`."""
 
 DUMP_FILE: Final = "dump"
 

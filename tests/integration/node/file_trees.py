@@ -49,6 +49,7 @@ def fill_tree(root: Path, offset=0):
     root.chmod(0o2710)
     (root / "setuid").chmod(0o4711)
     os.setxattr(root / "plain", "user.note", b"\0binary" * 20)
+    os.setxattr(root / "plain", "user.rsync.%stat", b"100600 0,0 12:34")
     os.setxattr(root, "user.root", b"1")
     os.setxattr(root / "capable", "security.capability", _build_capability(offset))
     os.setxattr(root / "shared", _ACL_NAMES[0], build_acl(offset + 33))

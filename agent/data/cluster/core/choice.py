@@ -4,18 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from agent.data.restic.core.failures import PartialListing
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.cluster_backups import BackupChoice, ClusterSnapshot
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 
 def choose_backup(
-    snapshots: Sequence[ClusterSnapshot], choice: BackupChoice
+    snapshots: Sequence[ClusterSnapshot], choice: BackupChoice, skipped: str = ""
 ) -> tuple[ClusterSnapshot, list[str]]:
     """Return the snapshot of the state to restore, and warnings.
 
-    Errors:  NotFound; InvalidArgument if the choice is ambiguous.
+    skipped:  names the snapshots that could not be read. Only an exact time then selects a state.
+    Errors:   NotFound; InvalidArgument if the choice is ambiguous.
     """
+    if skipped:
+        snapshots = _select_named(snapshots, choice, PartialListing(skipped).message)
     states = _select_cluster(sorted((s for s in snapshots if s.IsState), key=_get_ns), choice)
     # Messages show whole seconds, and a user may pass such a time back.
     due = [s for s in states if not choice.AtNs or _truncate(_get_ns(s)) <= choice.AtNs]
@@ -42,6 +46,18 @@ def _get_ns(snapshot: ClusterSnapshot) -> int:
 
 def _truncate(time_ns: int) -> int:
     return time_ns - time_ns % SECOND_NS
+
+
+def _select_named(
+    snapshots: Sequence[ClusterSnapshot], choice: BackupChoice, problem: str
+) -> list[ClusterSnapshot]:
+    states = [s for s in snapshots if s.IsState and s.Origin.ClusterID.startswith(choice.ClusterID)]
+    if named := [s for s in states if _truncate(_get_ns(s)) == _truncate(choice.AtNs)]:
+        return named
+    if states:
+        newest = describe_time(max(states, key=_get_ns))
+        problem += f". To take the newest readable backup anyway, add --at {newest}"
+    raise InvalidArgument(problem)
 
 
 def _select_cluster(states: list[ClusterSnapshot], choice: BackupChoice) -> list[ClusterSnapshot]:

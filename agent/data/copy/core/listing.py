@@ -48,7 +48,7 @@ class Entry(NamedTuple):
     @property
     def is_sparse(self) -> bool:
         """Whether the file has holes."""
-        return self.kind == b"f" and self.size_bytes - self.disk_bytes >= _MIN_HOLE_BYTES
+        return self.kind == b"f" and has_holes(self.size_bytes, self.disk_bytes)
 
 
 class Totals(NamedTuple):
@@ -59,6 +59,11 @@ class Totals(NamedTuple):
     max_uid: int
     max_gid: int
     inode_count: int
+
+
+def has_holes(size_bytes: int, disk_bytes: int) -> bool:
+    """Return whether a regular file is sparse. Only such a file's copy gets holes."""
+    return size_bytes - disk_bytes >= _MIN_HOLE_BYTES
 
 
 def parse_listing(chunks: Iterable[bytes]) -> Iterator[Entry]:

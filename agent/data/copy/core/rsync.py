@@ -57,7 +57,11 @@ def build_client_command(run: RsyncRun) -> list[str]:
     if run.is_sparse:
         selection += ["--sparse", "--compress"]  # or the holes would travel as zeros
     return [
-        *("rsync", "--archive", "--hard-links", "--acls", "--xattrs", "--numeric-ids"),
+        *("rsync", "--archive", "--hard-links", "--acls", "--numeric-ids"),
+        *(
+            "--xattrs",
+            "--xattrs",
+        ),  # only the second includes rsync's own, such as `user.rsync.%stat`
         # SELinux labels belong to a node. With any such rule, rsync no longer skips `system.*`.
         *("--filter=-x security.selinux", "--filter=-x system.*"),
         *("--inplace", "--force", "--modify-window=-1", "--timeout=30", *selection),

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, deque
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -32,6 +33,11 @@ _NOISE: Final = re.compile(
     r"Is there a repository|the `unlock` command|storage ID|signal interrupt|github\.com/|\s|"
     r"(?:main|runtime)\.\w|using temporary cache"
 )
+_SKIPPED: Final = re.compile(
+    r'could not load snapshot|Ignoring "|error printing|unable to remove (?!<?lock)|'
+    r"can not obtain extended attribute"
+)
+"""The lines by which restic reports what it has left out, although it exits with 0."""
 _MISSING: Final = re.compile(
     r"specified bucket does not exist|"
     r"unable to open config file: .*(?:does not exist|no such file or directory)"
@@ -47,6 +53,20 @@ _UNREACHABLE: Final = re.compile(
 
 class RepositoryMissing(NotFound):
     """There is no repository at an address."""
+
+
+class WrongPassword(InvalidArgument):
+    """No key of a repository has the password."""
+
+
+class PartialListing(Internal):
+    """restic could not read every snapshot, so the absence of one proves nothing."""
+
+    def __init__(self, skipped: str) -> None:
+        super().__init__(
+            f"the list of snapshots is incomplete ({skipped}): put back an intact copy of each "
+            "damaged file in the repository's folder `snapshots`, or move it out of the repository"
+        )
 
 
 class RepositoryLocked(Unavailable):
@@ -78,6 +98,7 @@ class ErrorLog:
         self._credentials = re.compile(rf"(?<!\w)(?:{words})(?!\w)")
         self._first_line = ""
         self._lines: deque[str] = deque(maxlen=_KEPT_LINES)
+        self._skipped: list[str] = []
         self._retries: Counter[str] = Counter()
 
     def add(self, line: str) -> int:
@@ -89,10 +110,23 @@ class ErrorLog:
             self._retries[retry[1]] += 1
             count, line = self._retries[retry[1]], line[retry.end() :]
         for text in _unwrap_json(line).splitlines():
+            if _SKIPPED.search(text) and len(self._skipped) <= _SHOWN_LINES:
+                self._skipped.append(text)
             if text and text != self._address and not _NOISE.match(text):
                 self._lines.append(text.removeprefix("Fatal: ").removeprefix("subprocess ssh: "))
                 self._first_line = self._first_line or self._lines[0]
         return count
+
+    def describe_skipped(self) -> str:
+        """Return what a successful run has left out; "" for nothing. Errors: Unavailable."""
+        detail = self._mask(self._skipped[:_SHOWN_LINES])
+        if _UNREACHABLE.search(detail):
+            raise Unavailable(f"cannot reach the repository {self._address}: {detail}")
+        return detail + ("; and more" if self._skipped[_SHOWN_LINES:] else "")
+
+    def _mask(self, lines: Iterable[str]) -> str:
+        masked = self._credentials.sub("xxxxx", redact_credentials("; ".join(lines)))
+        return sanitize_line(masked, 800)
 
     def to_error(  # noqa: PLR0911 - one for each cause
         self, command: str, exit_code: int | None
@@ -101,12 +135,11 @@ class ErrorLog:
         text, subject = "\n".join(self._lines), f"the repository {self._address}"
         # The first error is often the cause of the others.
         lines = dict.fromkeys([self._first_line, *[*dict.fromkeys(self._lines)][-_SHOWN_LINES:]])
-        masked = self._credentials.sub("xxxxx", redact_credentials("; ".join(lines)))
-        detail = sanitize_line(masked, 800) or f"exit code {exit_code}"
+        detail = self._mask(lines) or f"exit code {exit_code}"
         if exit_code == EXIT_INCOMPLETE and command == "backup":
             return IncompleteSnapshot(f"restic could not read every file: {detail}")
         if exit_code == _EXIT_WRONG_PASSWORD or "wrong password or no key found" in text:
-            return InvalidArgument(f"RESTIC_PASSWORD does not open {subject}: correct the secret")
+            return WrongPassword(f"RESTIC_PASSWORD does not open {subject}: correct the secret")
         if exit_code == _EXIT_MISSING or _MISSING.search(text):
             return RepositoryMissing(f"there is no repository at {self._address}")
         if exit_code == _EXIT_LOCKED or "repository is already locked" in text:

@@ -6,7 +6,7 @@ from manager.data.repositories.core.access import Repository
 from manager.orchestrator.claims.core.consumers import State
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.objects.node import Node
-from manager.state.queries.node_release import has_engine_0_4
+from manager.state.queries.node_release import has_engine_0_4, has_engine_0_5
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.scopes import find_stack_scope
 from skep.api.errors import Unavailable
@@ -37,6 +37,8 @@ def choose_repository_node(state: State, repository: Repository) -> Node:
     return min(
         nodes,
         key=lambda node: (
+            repository.is_folder and node.id != known_id,  # no other node may have the folder
+            not has_engine_0_5(node),
             node.id != known_id,
             node.role != NodeRole.MANAGER,
             not is_schedulable(node),

@@ -20,6 +20,7 @@ from manager.state.queries.data_owners import (
 )
 from manager.state.queries.volume_ids import (
     VolumeID,
+    find_backup_record,
 )
 from manager.state.refs import get_cluster
 from skep.api.access.operation import Action
@@ -43,6 +44,7 @@ class StoredSnapshot(Struct, frozen=True):
     """A snapshot, with the name and the stack of its repository's secret.
 
     origin:   identifies the cluster that has taken it; "" for this cluster.
+    old_node:  the node that has listed it, if that node leaves out unreadable snapshots silently.
     others:   the other snapshots of its set.
     missing:  the volumes of its set that have no snapshot.
     """
@@ -58,6 +60,8 @@ class StoredSnapshot(Struct, frozen=True):
     def id(self) -> str:
         """The snapshot's id."""
         return self.snapshot.ID
+
+    old_node: str = ""
 
     @property
     def time_ns(self) -> int:
@@ -221,6 +225,7 @@ def choose_snapshot(
         chosen, warnings = _choose_newest(_select_whole(request, candidates))
         if candidates[-1].missing:
             warnings.append(f"{_describe_gap(candidates[-1])}, and was passed over")
+        warnings += _compare_with_record(state, request, snapshots, chosen)
         newest = snapshots[-1]
         is_twin = newest.origin and newest.snapshot.ClusterID == chosen.snapshot.ClusterID
         if is_twin and not (request.At or request.Cluster):
@@ -234,6 +239,36 @@ def choose_snapshot(
     if chosen.origin:
         warnings.append(f"another cluster has taken the snapshot {chosen.short_id}")
     return SnapshotChoice(chosen, warnings)
+
+
+def _compare_with_record(
+    state: State,
+    request: VolumeRestoreRequest,
+    snapshots: Sequence[StoredSnapshot],
+    chosen: StoredSnapshot,
+) -> list[str]:
+    """Warn if the last good backup would have been chosen, but is not listed. Errors: Conflict."""
+    record = find_backup_record(state, request.Volume, chosen.snapshot.Owner)
+    good = record.last_good if record else None
+    if chosen.old_node and not (good and good.snapshot_id == chosen.snapshot.ID):
+        raise Conflict(
+            f"{chosen.old_node} runs a release before 0.5.0, whose list of snapshots may be "
+            f"incomplete: upgrade it, or use `skep volume restore {request.Volume} --snapshot "
+            f"{chosen.short_id}`"
+        )
+    if (
+        good is None
+        or request.Cluster
+        or good.repository != chosen.repository
+        or good.time_ns < chosen.time_ns
+        or (request.At and from_api_time(request.At) < good.time_ns - good.time_ns % SECOND_NS)
+        or any(good.snapshot_id == stored.snapshot.ID for stored in snapshots)
+    ):
+        return []
+    return [
+        f"the last good backup of {request.Volume}, {good.snapshot_id[:SHORT_ID_LENGTH]}, is "
+        f"missing from the repository {chosen.repository}: the snapshot {chosen.short_id} is older"
+    ]
 
 
 def _find_by_id(

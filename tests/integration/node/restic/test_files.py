@@ -43,6 +43,7 @@ def fill(root):
     os.link(root / "plain", root / "linked")
     (root / "outside").symlink_to("/etc/passwd")
     os.mkfifo(root / "fifo")
+    (root / "allocated").write_bytes(bytes(8 << 20))
     with (root / "sparse").open("wb") as file:
         file.seek(32 << 20)
         file.write(b"middle")
@@ -92,9 +93,10 @@ async def test_files_keep_their_metadata_also_with_plain_restic(node, tmp_path):
     restored, warnings = await node.fetch(snapshot)
 
     assert await node.list_complete() == [snapshot]
-    assert (snapshot.FileCount, snapshot.SizeBytes >> 20, warnings) == (7, 64, [])
+    assert (snapshot.FileCount, snapshot.SizeBytes >> 20, warnings) == (8, 72, [])
     assert describe(restored) == describe(node.volume)
     assert (restored / "sparse").stat().st_blocks * 512 < 2 << 20
+    assert (restored / "allocated").stat().st_blocks * 512 >= 8 << 20
     receipt = node.run_restic(
         "dump", "--tag=skep.source=data", "--path=/receipt", "latest", "/receipt"
     )
@@ -102,7 +104,20 @@ async def test_files_keep_their_metadata_also_with_plain_restic(node, tmp_path):
     assert describe(tmp_path / "plain/skep-volume") == describe(node.volume)
 
 
-async def test_owners_follow_the_mapping_and_the_parent_follows_the_volume(tmp_path):
+async def test_hard_links_to_special_files_are_restored(node):
+    (node.volume / "symbolic").symlink_to("nowhere")
+    (node.volume / "alike").symlink_to("nowhere")
+    os.mkfifo(node.volume / "fifo")
+    for name in ("symbolic", "fifo"):
+        os.link(node.volume / name, node.volume / f"{name}-link", follow_symlinks=False)
+    await node.create_repository()
+
+    restored, _ = await node.fetch(await node.back_up())
+
+    assert describe(restored) == describe(node.volume)
+
+
+async def test_owners_follow_the_mapping_and_another_node_trusts_no_parent(tmp_path):
     folder = tmp_path / "repository"
     async with run_node(folder, id_maps=remap(100_000)) as first:
         (first.volume / "file").write_text("row")
@@ -118,10 +133,7 @@ async def test_owners_follow_the_mapping_and_the_parent_follows_the_volume(tmp_p
         assert os.getxattr(restored / "file", ACL) == build_acl(300_033)
         empty = await second.back_up(Time="2026-02-01T00:00:00Z")
         assert (empty.FileCount, empty.SizeBytes) == (0, 0)
-        assert (
-            json.loads(second.run_restic("snapshots", "--json", empty.ID))[0]["parent"]
-            == snapshot.ID
-        )
+        assert "parent" not in json.loads(second.run_restic("snapshots", "--json", empty.ID))[0]
 
 
 async def test_names_that_restic_changes_get_a_warning(node):
@@ -137,6 +149,7 @@ async def test_names_that_restic_changes_get_a_warning(node):
         assert (os.readlink(bytes(restored / "link")), warnings) == (b"caf\xe9", [])
     else:
         assert snapshot.Warnings[0].endswith("install a newer restic to keep link")
+        assert snapshot.Warnings[1].endswith("attributes of symbolic links, as of link")
         assert warnings[0].endswith("check link")
 
 

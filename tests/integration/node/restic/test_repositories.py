@@ -34,6 +34,12 @@ async def test_s3_needs_the_right_ca_and_keys(node):
         await check_round_trip(node)
         access = node.access
 
+        node.access = replace(
+            access,
+            Variables=access.Variables | {"AWS_SECRET_ACCESS_KEY": "interpreted"},
+            LiteralVariables={"AWS_SECRET_ACCESS_KEY": SECRET_KEY},
+        )
+        assert len(await node.list_complete()) == 1
         node.access = replace(access, CACertificates="")
         with pytest.raises(Internal, match="unknown authority"):
             await node.list_complete()

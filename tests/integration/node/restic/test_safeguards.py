@@ -1,13 +1,18 @@
 """Backups and restores leave room on the disk, and fail before a stop rather than after it."""
 
 import asyncio
+import mmap
+import os
 
 import pytest
 from msgspec.structs import replace
 
 from agent.data.env import StepProgress
 from agent.data.handlers import HANDLERS
+from agent.data.restic.client import can_restore_holes
+from agent.data.restic.core import parents
 from agent.data.runner import StepRunner
+from agent.data.safeguards import mapped_files
 from agent.data.safeguards.space import guard_staging_tasks
 from agent.data.sandbox.process import run_in_sandbox
 from agent.data.staging import check_install
@@ -93,3 +98,59 @@ async def test_reader_fails_a_restore_before_the_stop_unless_it_is_a_task(node):
 
     with pytest.raises(Unavailable, match="containers that are not tasks"):
         await check_install(node.env, step, StepProgress())
+
+
+async def test_stop_backup_ignores_a_reader_and_refuses_a_writer_before_the_stop(node):
+    await node.create_repository()
+    await node.start_container("data:/data:ro")
+    await node.back_up(IsWarmUp=True)
+    snapshot = await node.back_up(IsStopped=True)
+    await node.start_container()
+
+    with pytest.raises(Unavailable, match="mount it with :ro"):
+        await node.back_up(IsWarmUp=True)
+
+    assert await node.list_complete() == [snapshot]
+
+
+@pytest.mark.usefixtures("restic_version", "disk")
+@pytest.mark.parametrize("has_receipt", [True, False])
+async def test_holes_and_hard_links_do_not_count_against_the_free_space(node, has_receipt):
+    (node.volume / "rows").write_bytes(b"x" * (2 << 20))
+    for number in range(15):
+        os.link(node.volume / "rows", node.volume / f"link-{number}")
+    with (node.volume / "sparse").open("wb") as file:
+        file.truncate((30 if await can_restore_holes() else 1) << 20)
+    await node.create_repository()
+    snapshot = await node.back_up()
+    if not has_receipt:  # and so no layout, as with release 0.4.0
+        node.run_restic("forget", *{*node.list_files("snapshots")} - {snapshot.ID})
+
+    restored, _ = await node.fetch(snapshot, IsBackground=True)
+
+    assert (restored / "rows").stat().st_nlink == 16
+
+
+@pytest.mark.usefixtures("restic_version")
+@pytest.mark.parametrize("case", ["small", "large", "settled", "tmpfs"])
+async def test_backup_has_the_last_write_to_a_mapped_file(node, case, monkeypatch, request):
+    if case == "tmpfs":
+        request.getfixturevalue("disk")
+    if case != "small":
+        monkeypatch.setattr(parents, "MIN_TRUSTED_BYTES", 0)
+    path = node.volume / os.fsdecode(b"$a [b]\\\xff\n")
+    path.write_bytes(b"0")
+    await node.create_repository()
+    with path.open("r+b") as file, mmap.mmap(file.fileno(), 1) as page:
+        page[:] = b"1"
+        if case in ("settled", "tmpfs"):
+            monkeypatch.setattr(mapped_files, "_SETTLE_S", -1)
+        else:  # as if the next write had come right after the sync
+            monkeypatch.setattr(mapped_files, "_SETTLE_S", 3600)
+            monkeypatch.setattr(mapped_files.linux, "syncfs", lambda _: None)
+        await node.back_up(IsWarmUp=True)
+        page[:] = b"2"
+
+    restored, _ = await node.fetch(await node.back_up(IsStopped=True))
+
+    assert (restored / path.name).read_bytes() == b"2"

@@ -120,6 +120,21 @@ def test_repository_is_pruned_a_day_after_a_backup(shop):
     assert [step.Prune for step in shop.restic.list_steps(ForgetSnapshots)] == [True]
 
 
+def test_node_of_an_older_release_deletes_no_snapshot(shop):
+    shop.deploy(stack(app("db", volume("pg", keep="1"))))
+    shop.back_up("pg")
+    shop.back_up("pg")
+    for agent in shop.agents.values():
+        agent.wire_version = 3
+        agent.connect(shop.leader)
+    shop.wait(1)
+
+    shop.check(Prune=True)
+
+    assert len(shop.restic.snapshots) == 2
+    assert any("before 0.5.0, which may delete" in o.message for o in shop.view.volume_operations)
+
+
 def test_snapshots_of_a_removed_service_do_not_expire_by_the_default(shop):
     shop.label_swarm(keep="1")
     shop.deploy(stack(app("db", volume("pg", keep="all"))))

@@ -41,6 +41,7 @@ class Nodes(FakeTunnels):
         super().__init__()
         self.world = world
         self.snapshots = []
+        self.listing_problem = ""
         self.texts = {}
         self.data = {}
         self.marks = {}
@@ -76,6 +77,8 @@ class Nodes(FakeTunnels):
     def _take(self, node_id, step):
         volumes = self.world.agents[node_id].disk.volumes
         match step:
+            case steps.ListSnapshots() if self.listing_problem:
+                return steps.PartialSnapshots(self.snapshots, self.listing_problem)
             case steps.ListSnapshots():
                 return [s for s in self.snapshots if step.Volume in ("", s.Volume)]
             case steps.FetchSnapshot() | steps.CreateStaging():

@@ -54,3 +54,12 @@ def test_several_clusters_need_a_choice(cluster):
     with pytest.raises(InvalidArgument, match=r"--cluster: prod \(last backup .*\), staging"):
         choose(snapshots, ClusterID=cluster)
     assert choose(snapshots, ClusterID="pr") == ("1", [])
+
+
+def test_partial_listing_serves_only_the_exact_time_of_a_backup():
+    snapshots, time = [snapshot(1), snapshot(2)], "2026-01-02T00:00:00Z"
+    for at in ("", "2026-01-05T00:00:00Z"):
+        with pytest.raises(InvalidArgument, match=f"incomplete .* add --at {time}"):
+            choose_backup(snapshots, BackupChoice(AtNs=from_api_time(at)), "damaged")
+
+    assert choose_backup(snapshots, BackupChoice(AtNs=from_api_time(time)), "damaged")[0].ID == "2"

@@ -3,7 +3,7 @@
 import pytest
 
 from agent.data.restic.core import failures
-from skep.api.errors import InvalidArgument, Unavailable
+from skep.api.errors import Unavailable
 from skep.api.types.volume_steps import RepositoryAccess
 
 ACCESS = RepositoryAccess(
@@ -29,7 +29,7 @@ def translate(text, exit_code=1):
         (f"{NO_CONFIG}dial tcp 10.0.0.9:443: i/o timeout", 1, Unavailable),
         ("", 10, failures.RepositoryMissing),
         ("", 11, failures.RepositoryLocked),
-        ("", 12, InvalidArgument),
+        ("", 12, failures.WrongPassword),
         ("", 99, failures.ResticFailed),
         ("", -9, Unavailable),
         ('{"message_type":"error","error":{},"item":"/dial tcp"}', 3, failures.IncompleteSnapshot),
@@ -66,3 +66,20 @@ def test_removed_lock_is_told_from_other_failed_reads(request_name, reason, expe
     line = f"{request_name} returned error, retrying after 552.330144ms: {reason}\n"
 
     assert failures.is_lock_gone(line) is expected
+
+
+@pytest.mark.parametrize(
+    ("line", "is_skipped"),
+    [
+        ("could not load snapshots: Access Denied.", True),
+        ("unable to remove <data/0123456789> from the repository", True),
+        ("can not obtain extended attribute user.a for /skep-volume/b:", True),
+        ("subprocess ssh: Welcome", False),
+        ("Load(<snapshot/0123456789>, 0, 0) returned error, retrying after 1s: EOF", False),
+    ],
+)
+def test_successful_run_reports_only_what_it_has_skipped(line, is_skipped):
+    log = failures.ErrorLog(ACCESS)
+    log.add(line)
+
+    assert log.describe_skipped() == (line if is_skipped else "")

@@ -1,0 +1,67 @@
+"""Nothing is chosen from a listing that may lack the right snapshot."""
+
+import pytest
+
+from manager.data.backups.core.records import record_success
+from manager.state.objects.backup import GoodBackup
+from skep.api.errors import Conflict
+from skep.process.times import from_api_time
+from tests.unit.manager.data.restores.test_snapshots import choose
+
+
+def record(world, snapshot):
+    good = GoodBackup(
+        time_ns=from_api_time(snapshot.Time),
+        snapshot_id=snapshot.ID,
+        repository="backups",
+        repository_id="",
+        size_bytes=6,
+    )
+    world.call(world.env.store.update(lambda tx: record_success(tx, "shop_pg", "shop", good)))
+
+
+def downgrade(world, node_ids):
+    for node_id in node_ids:
+        world.agents[node_id].wire_version = 3
+        world.agents[node_id].connect(world.leader)
+    world.wait(1)
+
+
+def test_partial_listing_is_shown_as_a_failure_and_serves_only_a_named_snapshot(world):
+    monday = world.back_up("shop_pg")
+    world.nodes.listing_problem = "incomplete"
+    problems = ["the repository backups: incomplete"]
+
+    listing = world.list_snapshots()
+
+    assert ([s.ID for s in listing.Snapshots], listing.Failures) == ([monday.ID], problems)
+    assert choose(world, Snapshot=monday.ID) == (monday.ID, problems)
+    with pytest.raises(Conflict, match="name it with --snapshot"):
+        choose(world)
+
+
+def test_missing_last_good_backup_gets_a_warning_if_it_would_have_been_chosen(world):
+    monday, tuesday = world.back_up("shop_pg", age_h=3), world.back_up("shop_pg", age_h=2)
+    record(world, tuesday)
+    world.nodes.snapshots.remove(tuesday)
+
+    _, (warning,) = choose(world)
+
+    assert f"{tuesday.ID[:8]}, is missing" in warning
+    assert choose(world, At=monday.Time) == (monday.ID, [])
+    wednesday = world.back_up("shop_pg", ID="c" * 64)
+    assert choose(world) == (wednesday.ID, [])
+
+
+def test_old_node_lists_only_as_a_last_resort_and_proves_only_the_last_good_backup(world):
+    monday = world.back_up("shop_pg")
+    *others, last = world.agents
+    downgrade(world, others)
+    assert choose(world) == (monday.ID, [])
+
+    downgrade(world, [last])
+
+    with pytest.raises(Conflict, match="list of snapshots may be incomplete"):
+        choose(world)
+    record(world, monday)
+    assert choose(world) == (monday.ID, [])
