@@ -22,7 +22,7 @@ from skep.api.types.claims import (
     list_claimable_volumes,
     parse_claim_names,
 )
-from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.runs import ONE_OFF_LABEL, TRIAL_LABEL
 from skep.api.types.tasks import TaskState
 
 
@@ -56,6 +56,25 @@ def with_image_volumes(
     sources = filter(None, (labels.get(SINGLE_LABEL), *(mount.Source for mount in added)))
     labels = labels | {SINGLE_LABEL: ",".join(map(str, sources))} if is_replica else labels
     return replace(container, request=replace(request, HostConfig=host_config, Labels=labels))
+
+
+def with_staged_image_volumes(
+    executor: Executor, task: AssignedTask, container: TaskContainer
+) -> TaskContainer:
+    """Mount the staging volumes in which a trial has restored volumes that the image declares."""
+    request, host_config = container.request, container.request.HostConfig
+    if not (label := task.ServiceLabels.get(TRIAL_LABEL)) or not host_config:
+        return container
+    staged = dict(pair.partition("=")[::2] for pair in label.split(","))
+    paths = executor.list_image_volumes(request.Image, container.owner, container.confinement)
+    mounts = host_config.Mounts or []
+    added = [
+        replace(mount, Source=staged[mount.Source])
+        for mount in build_image_mounts(task.ServiceName, task.Slot, paths, mounts)
+        if mount.Source and mount.Source in staged
+    ]
+    host_config = replace(host_config, Mounts=[*mounts, *added])
+    return replace(container, request=replace(request, HostConfig=host_config))
 
 
 async def check_claimed_volumes(

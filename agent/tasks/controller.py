@@ -23,6 +23,7 @@ from agent.tasks.claimed_volumes import (
     check_claimed_volumes,
     label_claimed_volumes,
     with_image_volumes,
+    with_staged_image_volumes,
 )
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.task_restart import StopContainer
@@ -143,6 +144,7 @@ class TaskController:
             partial(self._env.credentials.set_notice, self._task.ID, "task.pull_hangs"),
         )
         container = with_image_volumes(self._env.executor, self._task, container)
+        container = with_staged_image_volumes(self._env.executor, self._task, container)
         await check_claimed_volumes(self._env.executor, self._task, container)
         if self._volumes is not None:
             container = await self._volumes.acquire(self._task, container)

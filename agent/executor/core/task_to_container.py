@@ -25,7 +25,7 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
 from skep.api.types.resources import GenericResource, ResourceRequirements
-from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.runs import ONE_OFF_LABEL, TRIAL_LABEL
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import READY_PORT_LABEL
 from skep.api.writers import select_writer_labels
@@ -35,6 +35,9 @@ LABEL_PREFIX = "com.docker.swarm."
 # Marks swarm networks that represent a node's predefined network: host, none or bridge.
 PREDEFINED_LABEL = "com.docker.swarm.predefined"
 _HOSTNAME_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
+_TRIAL_NAME = "skep-trial"
+_TRIAL_CPU_SHARES = 256  # a quarter of the default
+_FIRST_TO_BE_KILLED = 1000
 _RESOURCE_ENV_PREFIX = "DOCKER_RESOURCE_"
 
 
@@ -103,8 +106,30 @@ def build_task_container(
     container = TaskContainer(
         task_name(task), request, owner, task.Confinement, tuple(task.Ports), stack=stack
     )
+    if TRIAL_LABEL in task.ServiceLabels:
+        return _as_trial(container, host_config)
     console_size = task.ServiceLabels.get(ONE_OFF_LABEL)
     return container if console_size is None else _as_one_off(container, host_config, console_size)
+
+
+def _as_trial(container: TaskContainer, host_config: HostConfig) -> TaskContainer:
+    """Let the task of a trial restore give way to all others, and hide it from their scripts."""
+    hostname = container.request.Hostname or _TRIAL_NAME
+    host_config = replace(
+        host_config,
+        CpuShares=_TRIAL_CPU_SHARES,
+        OomScoreAdj=_FIRST_TO_BE_KILLED,
+        ExtraHosts=[f"{hostname}:127.0.0.1", *(host_config.ExtraHosts or ())],
+    )
+    labels = container.request.Labels or {}
+    request = replace(
+        container.request,
+        Hostname=hostname,
+        HostConfig=host_config,
+        Labels={k: v for k, v in labels.items() if not k.startswith(f"{LABEL_PREFIX}service.")},
+        StopTimeout=0,  # its data is discarded anyway
+    )
+    return replace(container, request=request)
 
 
 def _as_one_off(container: TaskContainer, host_config: HostConfig, size: str) -> TaskContainer:
@@ -154,7 +179,9 @@ def list_http_ports(task: AssignedTask) -> set[int]:
 
 def task_name(task: AssignedTask) -> str:
     """Return the name of a task and of its container: `<service>.<slot>.<id>`."""
-    return f"{task.ServiceName}.{_format_slot(task)}.{task.ID}"
+    # `docker ps --filter name=SERVICE` must not find the container of a trial restore.
+    service = _TRIAL_NAME if TRIAL_LABEL in task.ServiceLabels else task.ServiceName
+    return f"{service}.{_format_slot(task)}.{task.ID}"
 
 
 def _format_slot(task: AssignedTask) -> str:

@@ -27,6 +27,7 @@ export const VOLUME_COLUMNS: Column<ListedVolume>[] = [
     cell: ({ Copies }) => joinNames(Copies.map(formatCopy)),
   },
   { title: "Last backup", cell: (volume) => <Backup volume={volume} /> },
+  { title: "Proven", cell: (volume) => <Proof volume={volume} /> },
 ];
 
 export const getVolumeKey = ({ Name, Stack, Home }: ListedVolume) => `${Name} ${Stack} ${Home}`;
@@ -82,6 +83,16 @@ export function Backup({ volume: { LastBackup, BackupProblem } }: { volume: List
     <span class="row">
       {LastBackup ? <RelativeTime time={LastBackup} /> : <span class="muted">never</span>}
       {BackupProblem && <Badge state={BackupProblem.replace(/^backup-/, "")} tone="bad" />}
+    </span>
+  );
+}
+
+function Proof({ volume: { LastProven, IsFilesOnly } }: { volume: ListedVolume }) {
+  if (!LastProven) return <span class="muted">never</span>;
+  return (
+    <span class="row">
+      <RelativeTime time={LastProven} />
+      {IsFilesOnly && <span class="muted">files only</span>}
     </span>
   );
 }

@@ -1,0 +1,56 @@
+"""A backup that has shrunk to a fraction is reported, and displaces no full one."""
+
+from contextlib import closing
+
+import pytest
+
+from manager.data.backups.start import back_up_volumes
+from skep.api.types.backups import BackupRequest
+from tests.unit.manager.data.trials.world import TrialShop
+
+MB = 10**6
+SHRUNK = [("warning", "backup-shrunk")]
+
+
+@pytest.fixture
+def shop():
+    with closing(TrialShop()) as shop:
+        shop.run(image="v1", keep="2", trial="off")
+        yield shop
+
+
+def back_up(shop, *sizes):
+    for shop.restic.size_bytes in sizes:
+        operation = shop.back_up("shop_rows")
+    return operation
+
+
+def prune(shop):
+    shop.check(Prune=True)
+    return [snapshot.SizeBytes for snapshot in shop.restic.snapshots]
+
+
+def test_blank_database_displaces_no_backup_until_its_size_is_accepted(shop):
+    last = back_up(shop, 19 * MB, 20 * MB, 16, 17, 18)
+
+    assert "has shrunk from 20MB to 18B" in last.notes[0]
+    assert (shop.problems, prune(shop)) == (SHRUNK, [19 * MB, 20 * MB, 17, 18])
+    request = BackupRequest(Volumes=["shop_rows"], AcceptSize=True)
+    shop.finish(shop.call(back_up_volumes(shop.env_of("alice"), request)))
+    assert (shop.problems, prune(shop)) == ([], [18, 18])
+
+
+@pytest.mark.parametrize(
+    ("sizes", "problems"),
+    [
+        ((20 * MB, 6 * MB), []),
+        ((5000, 10), []),
+        ((20 * MB, 0, 18), SHRUNK),
+        ((20 * MB, 18, 6 * MB), SHRUNK),
+        ((20 * MB, 18, 19 * MB), []),
+    ],
+)
+def test_only_a_large_loss_is_reported_and_only_until_the_data_is_back(shop, sizes, problems):
+    back_up(shop, *sizes)
+
+    assert shop.problems == problems

@@ -1,0 +1,215 @@
+"""A trial's task, its verdict, and the room that it leaves to production."""
+
+import pytest
+
+from manager.data.operations.queries import list_operations
+from manager.data.restores.restore import restore_volume
+from skep.api.errors import NotFound
+from skep.api.types import volume_steps as steps
+from skep.api.types.containers import Mount
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.restores import VolumeRestoreRequest
+from skep.api.types.tasks import TaskState
+from tests.unit.manager.data.backups.world import volume
+from tests.unit.manager.orchestrator.claims.world import app
+
+FAILED = [("error", "trial-failed")]
+UNPROVEN = [("warning", "backup-unproven")]
+
+
+def plan_restore(world, **fields):
+    request = VolumeRestoreRequest(Volume="shop_rows", Replace=True, **fields)
+    return world.call(restore_volume(world.env, world.leader.tunnels.open, request))
+
+
+def test_trial_proves_a_whole_set_and_leaves_nothing_behind(world):
+    world.run(volume("shop_wal", "/wal"), stop="true", query="count rows", trial="off")
+    tasks = [*world.view.tasks]
+
+    trial = world.try_backup()
+
+    assert trial.message == (
+        "the last backup of shop_rows, shop_wal is proven: shop_db was healthy, and its query has "
+        "passed"
+    )
+    assert world.record("shop_wal").trial.proven_ns == trial.meta.updated_ns
+    assert [step.Queries for step in world.list_taken(steps.ExamineTask)] == [["count rows"]]
+    assert [step.IsBackground for step in world.list_taken(steps.FetchSnapshot)] == [True, True]
+    assert world.taken[-1][1] == steps.DiscardStaging(OperationID=trial.id)
+    assert ([*world.view.tasks], world.problems) == (tasks, [])
+
+
+def test_task_reaches_no_network_no_socket_and_no_data_of_production(world):
+    mounts = (
+        volume("shop_logs", "/logs", schedule="off"),
+        Mount(Type="bind", Source="/srv/archive", Target="/archive"),
+        Mount(Type="bind", Source="/var/run/docker.sock", Target="/docker.sock", ReadOnly=True),
+        Mount(Type="bind", Source="/run/dbus", Target="/dbus", ReadOnly=True),
+    )
+    world.run(*mounts, labels={"skep.socket.role": "viewer"}, options={"networks": ("net",)})
+
+    trial, task = world.start_trial(), world.wait_for_task()
+
+    assert [
+        (m.Source or "", m.Target, bool(m.ReadOnly)) for m in task.spec.ContainerSpec.Mounts
+    ] == [
+        (f"skep-staging-{trial.ID}-0", "/data", False),
+        ("", "/logs", False),
+        ("/srv/archive", "/archive", True),
+    ]
+    assert [network.network_id for network in task.networks] == ["none"]
+    assert "skep.socket.role" not in task.service_labels
+    assert task.spec.Resources.Limits.MemoryBytes == world.memory_bytes // 2
+
+
+@pytest.mark.parametrize("state", [TaskState.FAILED, TaskState.COMPLETE])
+@pytest.mark.parametrize(
+    ("settings", "problems"),
+    [({}, FAILED), ({"image": "v1"}, UNPROVEN), ({"image": "v1", "trial_start": "true"}, FAILED)],
+)
+def test_service_that_exits_is_a_finding_until_a_trial_succeeds(world, state, settings, problems):
+    world.run(**settings)
+    world.leader.tunnels.log = b"PANIC: no valid checkpoint\n"
+    status = world.start_trial()
+
+    world.end_task(state)
+
+    assert world.finish([status])[0].output == ["PANIC: no valid checkpoint"]
+    assert world.problems == problems
+    world.back_up("shop_rows")
+    assert world.problems == problems
+    world.try_backup()
+    assert world.problems == []
+
+
+@pytest.mark.parametrize(
+    ("state", "problems"), [(TaskState.FAILED, FAILED), (TaskState.COMPLETE, [])]
+)
+def test_dump_is_loaded_without_a_network(world, state, problems):
+    world.run(dump="dump", load="load")
+    status, load = world.start_trial(), world.wait_for_task()
+
+    world.end_task(state)
+    world.finish([status])
+
+    assert [network.network_id for network in load.networks] == ["none"]
+    assert (world.problems, bool(world.record("shop_rows").trial.proven_ns)) == (
+        problems,
+        not problems,
+    )
+
+
+def test_missing_snapshot_fails_the_trial(world):
+    world.run()
+    next(iter(world.restic.by_address.values())).snapshots.clear()
+
+    assert "is missing in backups" in world.try_backup().message
+    assert world.problems == FAILED
+
+
+def test_failed_trial_keeps_the_older_snapshots_and_warns_a_restore(world):
+    world.errors[steps.ExamineTask] = steps.StepEvent(Error="the query exited with code 1")
+    world.run(keep="1", query="count rows")
+    world.back_up("shop_rows")
+    world.try_backup()
+
+    world.check(Prune=True)
+
+    assert (len(world.restic.snapshots), world.problems) == (2, FAILED)
+    assert "has failed its trial restore" in plan_restore(world, DryRun=True).Warnings[0]
+    world.errors.clear()
+    world.try_backup()
+    world.check(Prune=True)
+    assert len(world.restic.snapshots) == 1
+
+
+@pytest.mark.parametrize("query", [{}, {"query": "test -f /data/1"}])
+def test_service_that_depends_on_another_is_not_started(world, query):
+    world.run(image="v1", others=[app("queue")], labels={"skep.depends_on": "queue"}, **query)
+
+    assert world.try_backup().phase == "completed"
+    assert [step.IsServer for step in world.list_taken(steps.ExamineTask)] == [False] * len(query)
+    assert world.record("shop_rows").trial.is_files_only == (not query)
+
+
+@pytest.mark.parametrize("lack", ["memory", "disk"])
+def test_node_without_room_is_no_fault_of_the_backup_and_another_is_tried(world, lack):
+    if lack == "memory":
+        world.memory_bytes = 100 << 20
+    else:
+        world.errors[steps.FetchSnapshot] = steps.StepEvent(Error="no room", LacksSpace=True)
+    world.run()
+
+    first, second = world.try_backup(), world.try_backup()
+
+    assert world.homes["shop_rows"] == first.target_node_id != second.target_node_id
+    assert (world.problems, world.task) == (UNPROVEN, None)
+
+
+def test_trial_frees_the_disk_before_a_restore_fetches(world):
+    world.run()
+    status, _ = world.start_trial(), world.wait_for_task()
+    world.taken.clear()
+
+    plan_restore(world)
+    world.wait(3)
+
+    kinds = [type(step) for _, step in world.taken]
+    assert kinds.index(steps.DiscardStaging) < kinds.index(steps.FetchSnapshot)
+    assert "a restore needs the disk" in world.finish([status])[0].message
+    assert world.problems == []
+
+
+@pytest.mark.parametrize("event", ["drain", "power cut"])
+def test_loss_of_its_node_ends_a_trial_without_a_verdict(world, event):
+    world.run()
+    status, task = world.start_trial(), world.wait_for_task()
+
+    if event == "drain":
+        world.change_node(task.node_id, Availability=NodeAvailability.DRAIN)
+    else:
+        world.cut_off(task.node_id, loses_power=True)
+        world.replace_leader()
+
+    assert world.finish([status])[0].trial.outcome == "interrupted"
+    assert (world.problems, world.record("shop_rows").trial.proven_ns) == ([], 0)
+
+
+def test_trial_delays_no_backup_and_no_check(world):
+    world.run()
+    world.start_trial()
+    world.wait_for_task()
+
+    assert (world.back_up("shop_rows").phase, world.check().phase) == ("completed", "completed")
+    assert world.trials[-1].is_active
+
+
+def test_new_leader_continues_with_the_same_task(world):
+    world.run()
+    status, task = world.start_trial(), world.wait_for_task()
+
+    world.replace_leader()
+
+    (trial,) = world.finish([status])
+    assert (trial.phase, trial.trial.replicas[0].task_id) == ("completed", task.id)
+    assert len(world.list_taken(steps.FetchSnapshot)) == 1
+
+
+def test_request_joins_a_running_trial_unless_there_is_a_newer_backup(world):
+    world.run()
+    first = world.start_trial("alice")
+
+    assert world.start_trial("alice").ID == first.ID
+    world.back_up("shop_rows")
+    trials = world.finish([first, world.start_trial("alice")])
+    assert [trial.phase for trial in trials] == ["failed", "completed"]
+    with pytest.raises(NotFound):
+        world.start_trial("bob")
+
+
+def test_only_clients_that_ask_for_trials_get_them_listed(world):
+    world.run()
+    world.try_backup()
+
+    assert [status.Kind for status in list_operations(world.env)] == ["backup"]
+    assert list_operations(world.env, has_trials=True)[-1].Volumes == ["shop_rows"]

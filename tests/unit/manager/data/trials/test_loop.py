@@ -1,0 +1,69 @@
+"""When trials start by themselves."""
+
+import pytest
+from msgspec.structs import replace
+
+from manager.state.refs import get_cluster
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.types import volume_steps as steps
+from skep.api.types.nodes import NodeAvailability
+
+
+def test_first_backup_is_tried_at_once_and_then_the_last_one_each_week(world):
+    world.run()
+    world.wait(60)
+    world.back_up("shop_rows")
+    world.wait(60)
+    assert len(world.trials) == 1
+
+    world.skip_days(7)
+
+    assert [trial.phase for trial in world.trials] == ["completed"] * 2
+    assert [s.Snapshot for s in world.list_taken(steps.FetchSnapshot)] == world.restic.snapshots
+
+
+@pytest.mark.parametrize(
+    ("level", "values", "count"),
+    [
+        ("0.4.0", {}, 0),
+        ("0.4.0", {"trial": "@daily"}, 1),
+        ("0.5.0", {"trial": "off"}, 0),
+        ("0.5.0", {"schedule": "off"}, 0),
+        ("0.5.0", {"schedule": "off", "on_deploy": "true"}, 1),
+    ],
+)
+def test_trials_are_the_default_for_automatic_backups_from_level_0_5(world, level, values, count):
+    def set_level(tx):
+        cluster = get_cluster(tx.clusters)
+        tx.clusters.update(replace(cluster, compatibility_level=CompatibilityLevel(level)))
+
+    world.call(world.env.store.update(set_level))
+
+    world.run(**values)
+    world.wait(60)
+
+    assert len(world.trials) == count
+
+
+def test_failed_trial_is_retried_at_growing_intervals(world):
+    world.errors[steps.FetchSnapshot] = steps.StepEvent(Error="a pack is damaged")
+    world.run()
+    counts = []
+
+    for minutes in (0, 10, 10, 30):
+        world.skip_days(minutes / 1440)
+        counts.append(len(world.trials))
+
+    assert counts == [1, 2, 2, 3]
+
+
+def test_trial_that_keeps_finding_no_node_is_reported(world):
+    world.run(options={"on": "==host-w1"})
+    world.change_node("w1", Availability=NodeAvailability.PAUSE)
+    problems = []
+
+    for minutes in (0, 10, 40):
+        world.skip_days(minutes / 1440)
+        problems.append(world.problems)
+
+    assert problems == [[], [], [("warning", "backup-unproven")]]
