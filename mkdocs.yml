@@ -160,6 +160,7 @@ nav:
           - reference/cluster-volumes.md
           - reference/backups.md
           - reference/backup-recipes.md
+          - reference/trials.md
           - reference/restore.md
       - Images:
           - reference/images.md

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from manager.data.backups import routes as backups
@@ -18,6 +19,7 @@ from manager.data.operations.loop import OperationLoop
 from manager.data.restores import routes as restores
 from manager.data.snapshots import routes as snapshots
 from manager.data.trials import routes as trials
+from manager.data.trials.loop import run_trial_schedules
 from manager.feature import FeatureEnv, ManagerFeature
 from manager.images.tracker import ImageTracker
 from manager.loops.term import Term
@@ -39,6 +41,7 @@ def _start_term(term: Term, env: BackupCodecEnv) -> None:
     loop = term.add(OperationLoop(store, clock, env.open_stream, drivers))
     term.add_loop("volume operations", loop.run)
     term.add_loop("backup schedules", BackupLoop(store, clock).run)
+    term.add_loop("trial schedules", partial(run_trial_schedules, store, clock))
     term.add_loop("cluster backups", ClusterBackupLoop(store, clock).run)
 
 

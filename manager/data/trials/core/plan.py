@@ -23,7 +23,7 @@ from manager.state.objects.backup import GoodBackup, VolumeBackup
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.trial import Trial, TrialReplica
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.node_release import has_engine_0_4
+from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import get_node_name, is_schedulable
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.volume_ids import find_backup_record
@@ -163,7 +163,7 @@ def _choose_node(state: State, trial: VolumeOperation, home_id: str, avoided_id:
     node_ids = [
         node.id
         for node in list_suitable_nodes(state, consumers)
-        if is_schedulable(node) and has_engine_0_4(node) and (node.id == home_id or not needs_home)
+        if is_schedulable(node) and has_engine_0_5(node) and (node.id == home_id or not needs_home)
         if scope is None or may_run_on(scope, node)
     ]
     if not node_ids:
