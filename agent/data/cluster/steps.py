@@ -18,6 +18,7 @@ from agent.data.cluster.core.snapshots import (
 from agent.data.cluster.image_archive import write_image
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic.client import Restic
+from agent.data.safeguards.space import check_space
 from agent.data.sandbox.process import VolumeMount
 from engine.access.tasks import select_task_images
 from engine.volumes.staging import create_staging
@@ -31,6 +32,7 @@ from skep.api.types.volume_steps import (
     RepositoryAccess,
     StageState,
     StepDone,
+    build_staging_name,
 )
 from skep.process.tasks import finish_in_thread
 
@@ -52,6 +54,7 @@ async def back_up_image(env: DataEnv, step: BackUpImage, progress: StepProgress)
 async def stage_state(env: DataEnv, step: StageState, _progress: StepProgress) -> StepDone:
     """Write a part of the encrypted state to the operation's staging volume."""
     folder = await _get_staging_folder(env, step.OperationID, empty=not step.Offset)
+    await check_space(env, build_staging_name(step.OperationID, 0), len(step.Data))
 
     def write() -> None:
         (folder / STATE_FILE).touch(0o600)

@@ -13,7 +13,6 @@
 rsync skips a file whose size and modification time match, which is not safe here: a program can
 set that time, write twice in one clock tick, or write through mmap. So each pass begins with a
 listing that includes inodes and change times. A file is *stale* unless its entry is the same as in
-the last complete pass, and was *settled* then: it had not changed since shortly before the source
-was synced. The sync makes the kernel notice the next write to a mapped page. rsync compares the
-content of every stale file. A target that has restarted knows no entries, so all files are stale.
+the last complete pass, and was *settled* then (see `safeguards/mapped_files.py`). rsync compares
+the content of every stale file. A target that has restarted knows no entries, so all are stale.
 """

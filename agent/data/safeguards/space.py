@@ -102,7 +102,7 @@ async def _check(
     """Check a volume's disk, and return the time until the next check."""
     space = await asyncio.to_thread(read_space, env.volumes.disk.mountpoint(name))
     if shortage := reserve.explain_shortage(space, needed_bytes, needed_inodes):
-        raise NoSpaceLeft(f"{shortage}: free some space on this node, or choose another node")
+        raise NoSpaceLeft(f"{shortage}; free some space on this node, or choose another node")
     return reserve.compute_poll_s(space)
 
 

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec import structs
 
-from agent.data.copy import volume_pass
+from agent.data.copy import programs, volume_pass
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
@@ -25,9 +25,10 @@ from engine.adapters.mounts import detach, mount_private_tmpfs
 from engine.core.id_maps import IdMaps
 from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
-from skep.api.errors import Conflict, NoSpaceLeft, Unavailable, Unsupported
+from skep.api.errors import Conflict, Internal, NoSpaceLeft, Unavailable, Unsupported
 from skep.api.types.volume_steps import CopyVolumes, OfferVolumes, VolumeDefinition
 from skep.pki.certificates import CertificateRole, Identity
+from skep.process import linux
 from skep.process.tasks import cancel
 from tests.fakes.certificates import FakeCertificates
 from tests.integration.node.file_trees import describe_tree, fill_tree
@@ -270,6 +271,37 @@ async def test_lack_of_space_is_named(move, is_final, reason):
 
     with pytest.raises(NoSpaceLeft, match=reason):
         await move.run_pass(is_final)
+
+
+async def test_target_without_extended_attributes_fails_before_the_stop(move):
+    (move.data / "file").touch()
+    os.setxattr(move.data / "file", "user.note", b"1")
+    move.target.root.mkdir()
+    linux.mount("ramfs", move.target.root, "ramfs", 0, None)
+    try:
+        with pytest.raises(Internal, match="not supported"):
+            await move.run_pass()
+    finally:
+        detach(move.target.root)
+
+
+async def test_entry_that_rsync_skips_without_an_error_fails_the_final_pass(move, monkeypatch):
+    os.mkfifo(move.data / "fifo")
+    build = programs.build_client_command
+    monkeypatch.setattr(
+        programs, "build_client_command", lambda run: [*build(run), "--no-specials"]
+    )
+
+    with pytest.raises(Internal, match="the copy of '/fifo'"):
+        await move.run_pass(is_final=True)
+
+
+async def test_container_that_is_no_task_fails_the_move_before_the_stop(move):
+    move.source.env.containers.store.find = {"c1": SimpleNamespace(name="tool", is_task=False)}.get
+    move.source.env.volumes.store.add_mount("db", "c1")
+
+    with pytest.raises(Unavailable, match=r"not tasks \(tool\)"):
+        await move.run_pass()
 
 
 async def test_owner_beyond_the_targets_mapping_is_refused(moves):

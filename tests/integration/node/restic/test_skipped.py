@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from agent.data.restic.client import Restic, read_version
+from agent.data.restic.client import Restic
 from agent.data.restic.core.failures import PartialListing, ResticFailed
 from engine.adapters.mounts import detach
 from skep.api.errors import Conflict
@@ -100,12 +100,10 @@ async def test_forget_fails_if_it_leaves_a_snapshot(node):
 async def test_prune_fails_if_the_storage_refuses_to_delete(node, folder):
     await node.create_repository()
     snapshot = await node.back_up()
-    is_old = await read_version() < (0, 17, 0)  # it retries until Skep ends it
+    # restic 0.14 retries until Skep ends it, and 0.19 has an exit code for a remaining snapshot.
+    reasons = "not permitted|unable to remove"
 
-    with (
-        immutable(node.folder / folder),
-        pytest.raises(ResticFailed, match="not permitted" if is_old else "has left files"),
-    ):
+    with immutable(node.folder / folder), pytest.raises(ResticFailed, match=reasons):
         await node.take(steps.ForgetSnapshots, IDs=[snapshot.ID], Prune=True)
 
 
