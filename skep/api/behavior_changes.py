@@ -841,6 +841,29 @@ SHRUNKEN_BACKUPS: Final = _corrected_in_0_5(
     "counts like any other",
     "gets a warning, and displaces no earlier snapshot",
 )
+PARTIAL_LISTINGS: Final = _corrected_in_0_5(
+    "a repository with an unreadable snapshot",
+    "is listed, pruned and restored from as if that snapshot did not exist",
+    "fails listings, prunes, and restores that name no snapshot",
+)
+LISTINGS_OF_OLD_NODES: Final = _corrected_in_0_5(
+    "a repository that only nodes of 0.4.0 can open",
+    "is pruned, and restored from",
+    "is not pruned, and needs `--snapshot` for any but the last good backup",
+)
+REFUSED_DELETIONS: Final = _corrected_in_0_5(
+    "a prune whose storage refuses to delete files", "may succeed", "fails"
+)
+DISK_RESERVE: Final = _corrected_in_0_5(
+    "a move, a restore or a backup of the cluster on a nearly full disk",
+    "can fill the disk",
+    "fails at a reserve of 1 %, between 64 and 512 MiB",
+)
+CONTAINERS_BEFORE_STOPS: Final = _corrected_in_0_5(
+    "a container outside the swarm with the volume of a move, a restore or a stop backup",
+    "fails the operation after the service has stopped",
+    "fails it before the stop; a backup ignores a reader",
+)
 WRONG_LEADER_CLOCKS: Final = _corrected_in_0_5(
     "a leader whose clock has jumped by over five minutes, or is that far from most nodes'",
     "uses its time at once, with a warning in `skep status`",
