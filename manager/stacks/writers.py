@@ -14,6 +14,9 @@ from manager.orchestrator.claims.core.writers import (
     build_slot,
     get_data_defaults,
     hide_rival,
+    is_same_data,
+    list_roots,
+    may_write_to,
     to_service_writer,
     wants_tasks,
     with_private_data,
@@ -23,9 +26,7 @@ from manager.stacks.changeset import Changeset
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import list_services
-from manager.state.queries.targets import is_live_task
 from skep.api.types.claims import describe_data
 from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import TaskState
@@ -41,7 +42,7 @@ def check_writers(changeset: Changeset) -> None:
     services = [*filter(_may_write, list_services(changeset.tx, changeset.stack))]
     if not services:
         return
-    writers = _PlannedWriters(changeset)
+    writers = _PlannedWriters(changeset, services)
     changed_ids = {*changeset.created_ids, *(watched.id for watched in changeset.watched)}
     for service in (s for s in services if s.id not in changeset.pruned_ids):
         slot = build_slot(service, 1, changeset.defaults)
@@ -59,16 +60,17 @@ def _may_write(service: Service) -> bool:
 
 
 class _PlannedWriters:
-    """The writers of all services after a deploy: one for each slot that has data of its own."""
+    """A stack's writers after a deploy, and their possible rivals; one per slot with own data."""
 
-    def __init__(self, changeset: Changeset) -> None:
+    def __init__(self, changeset: Changeset, services: list[Service]) -> None:
         self._changeset = changeset
         self._state = changeset.tx.unfiltered
         self._slots: dict[str, tuple[Service, int]] = {}
-        self._by_service = {
-            service.id: [*self._iter_writers(service)]
-            for service in filter(_may_write, self._state.services.scan())
-        }
+        self._by_service = {service.id: [*self._iter_writers(service)] for service in services}
+        roots = list_roots(w for writers in self._by_service.values() for w in writers)
+        for other in filter(_may_write, self._state.services.scan()):
+            if other.id not in self._by_service and may_write_to(other.spec.TaskTemplate, roots):
+                self._by_service[other.id] = [*self._iter_writers(other)]
         self._enforced = WriterIndex(w for writers in self._by_service.values() for w in writers)
         self._strict = WriterIndex(map(with_private_data, self._enforced))
 
@@ -101,12 +103,7 @@ class _PlannedWriters:
         """Return whether the two services of a conflict can get the same copy of the data."""
         service, slot = self._slots[conflict.writer.id]
         rival, rival_slot = self._slots[conflict.rival.id]
-        location, stack = conflict.access.location, self._changeset.stack
-        # Under an access policy, two scopes may each have a volume of one name.
-        is_same_data = location.startswith("/") or may_use_volume(
-            self._state, stack, conflict.access.source, get_owner(rival)
-        )
-        if rival.id == service.id or not is_same_data:
+        if rival.id == service.id or not is_same_data(self._state, conflict):
             return False
         # A rival that only waits for this service's data must not block this service's deploys.
         if self._has_placed_task(service) and self._is_waiting(rival):
@@ -118,10 +115,9 @@ class _PlannedWriters:
         return any(task.status.State > TaskState.PENDING for task in tasks)
 
     def _is_waiting(self, service: Service) -> bool:
-        tasks = self._state.tasks.by(service=service.id)
-        return not any(
-            task.status.State is TaskState.RUNNING for task in filter(is_live_task, tasks)
-        ) and any(task.status.State in (TaskState.PENDING, TaskState.STARTING) for task in tasks)
+        states = {task.status.State for task in self._state.tasks.by(service=service.id)}
+        has_waiting_task = TaskState.PENDING in states or TaskState.STARTING in states
+        return has_waiting_task and TaskState.RUNNING not in states
 
     def _list_node_ids(self, service: Service, number: int) -> set[str]:
         slot = build_slot(service, number, self._get_defaults(service))

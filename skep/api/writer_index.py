@@ -61,17 +61,23 @@ class WriterIndex:
 
     def iter_conflicts(self, writer: Writer) -> Iterator[WriteConflict]:
         """Yield all conflicts that keep a writer from starting."""
+        # A tool may mount the parent of many tasks' folders, so skip their rules early.
+        command = writer.command if writer.is_tool else None
         for access in writer.accesses:
-            for rival, held in self._iter_overlapping(access):
+            for rival, held in self._iter_overlapping(access, command):
                 if rival.id != writer.id and not is_permitted(writer, access, rival, held):
                     yield WriteConflict(writer, access, rival, held)
 
-    def _iter_overlapping(self, access: WriteAccess) -> Iterator[tuple[Writer, WriteAccess]]:
+    def _iter_overlapping(
+        self, access: WriteAccess, command: tuple[str, ...] | None
+    ) -> Iterator[tuple[Writer, WriteAccess]]:
         locations = access.location, f"{access.location}/", *_iter_parents(access.location)
         # Two accesses without a guard never conflict.
         for bucket in product(locations, (True, False) if access.is_guarded else (True,)):
             for key, accesses in self._buckets.get(bucket, {}).items():
-                yield from ((self._writers[key], held) for held in accesses)
+                rival = self._writers[key]
+                if command is None or rival.command == command:
+                    yield from ((rival, held) for held in accesses)
 
     def _put(self, key: str, writer: Writer) -> None:
         self.discard(key)

@@ -101,6 +101,15 @@ class Writer(Struct, frozen=True, kw_only=True):
             access.is_guarded or access.is_database for access in self.accesses
         )
 
+    @property
+    def is_tool(self) -> bool:
+        """Whether the container may start beside every task that has another command.
+
+        A shell or a backup script often mounts a volume without `:ro`.
+        """
+        is_short_lived = self.kind is WriterKind.SHORT_LIVED
+        return is_short_lived and not is_database_server(self.image, self.command)
+
     def is_in_stack_of(self, other: Writer) -> bool:
         """Return whether two tasks belong to one stack, or to one service."""
         return self.service == other.service or self.stack == other.stack != ""
@@ -221,7 +230,6 @@ def is_permitted(writer: Writer, access: WriteAccess, rival: Writer, held: Write
     if rival.kind is not WriterKind.TASK:
         return not _excludes_outsider(writer, access, rival, held)
     if writer.kind is not WriterKind.TASK:
-        # A shell or a backup script often mounts a volume without `:ro`.
         is_server = writer.kind is WriterKind.LONG_LIVED or _is_copy_of(writer, rival)
         return not (is_server and _excludes_outsider(rival, held, writer, access))
     if writer.service == rival.service:

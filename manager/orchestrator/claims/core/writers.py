@@ -6,7 +6,8 @@ The rules themselves are in skep/api/writers.py.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 
 from msgspec.structs import replace
 
@@ -26,6 +27,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
+from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.targets import is_live_task
 from skep.api.behavior_changes import PRIVATE_DATA, VOLUME_HOMES
@@ -34,6 +36,7 @@ from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from skep.api.types.tasks import TaskSpec
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import (
     WriteConflict,
@@ -106,6 +109,30 @@ def wants_tasks(service: Service) -> bool:
     return not service.is_removed and (replicated is None or replicated.Replicas != 0)
 
 
+def list_roots(writers: Iterable[Writer]) -> set[str]:
+    """Return the volumes of these writers, and "" if any writes to a folder."""
+    return {access.location.partition("/")[0] for writer in writers for access in writer.accesses}
+
+
+def may_write_to(template: TaskSpec, roots: set[str]) -> bool:
+    """Return whether a task may overlap with the result of `list_roots`; a cheap precheck."""
+    return any(
+        "{{" in name or name.partition("/")[0] in roots
+        for mount in iter_writable_mounts(list_mounts(template))
+        for name in (mount.source, mount.real_path or mount.source)
+    )
+
+
+def is_same_data(state: State, conflict: WriteConflict) -> bool:
+    """Return False for two scopes' volumes of one name, which the access policy keeps apart."""
+    first, second, source = conflict.writer.stack, conflict.rival.stack, conflict.access.source
+    return (
+        conflict.access.location.startswith("/")
+        or may_use_volume(state, first, source, second)
+        or may_use_volume(state, second, source, first)
+    )
+
+
 def hide_rival(state: State, conflict: WriteConflict) -> WriteConflict:
     """Return a conflict without its rival's name, if the reader may not see that service."""
     if state.services.find(name=conflict.rival.service) is not None:
@@ -122,20 +149,23 @@ def find_task_conflict(
         return None
     writer = to_task_writer(task, build_guard_labels(state, task, slot))
     has_database = any(access.is_database for access in writer.accesses)
+    roots = list_roots([writer])
     rivals = WriterIndex(
         to_task_writer(other)
         for other in state.tasks.by(node=node_id)
         # A replacement is assigned early, so that it pulls its image while the old task stops.
         if other.service_id != task.service_id or (has_database and other.slot != task.slot)
-        if list_mounts(other.spec) and is_live_task(other)
+        if is_live_task(other) and may_write_to(other.spec, roots)
     )
-    return rivals.find_conflict(writer) or _find_prior_service(state, task, writer, node_id)
+    prior = _iter_prior_conflicts(state, task, writer, node_id)
+    conflicts = chain(rivals.iter_conflicts(writer), prior)
+    return next((conflict for conflict in conflicts if is_same_data(state, conflict)), None)
 
 
-def _find_prior_service(
+def _iter_prior_conflicts(
     state: State, task: Task, writer: Writer, node_id: str
-) -> WriteConflict | None:
-    """Return a conflict with a service that had the data first, even if it has no task just now.
+) -> Iterator[WriteConflict]:
+    """Yield conflicts with services that had the data first, even if they have no task just now.
 
     Otherwise a waiting task would take over a database's files while that database restarts.
     """
@@ -147,8 +177,7 @@ def _find_prior_service(
             rank = _rank(state, service, conflict.rival_access.source, node_id)
             own_rank = _rank(state, own_service, conflict.access.source, node_id)
             if rank[0] < math.inf and rank < own_rank:
-                return conflict
-    return None
+                yield conflict
 
 
 def _iter_nearby_services(state: State, writer: Writer, node_id: str) -> Iterator[Service]:
@@ -159,7 +188,8 @@ def _iter_nearby_services(state: State, writer: Writer, node_id: str) -> Iterato
     else:
         claims = [c for access in writer.accesses for c in state.claims.by(source=access.source)]
     services = (s for c in claims if c.node_id == node_id for s in list_claim_services(state, c))
-    yield from {s.id: s for s in services if list_mounts(s.spec.TaskTemplate)}.values()
+    roots, unique = list_roots([writer]), {service.id: service for service in services}
+    yield from (s for s in unique.values() if may_write_to(s.spec.TaskTemplate, roots))
 
 
 def _rank(state: State, service: Service, source: str, node_id: str) -> tuple[float, int, str]:
