@@ -38,6 +38,11 @@ def is_anonymous_volume_name(service_name: str, slot: int, volume: str) -> bool:
     return volume.startswith(prefix) and bool(_SUFFIX.fullmatch(volume, len(prefix)))
 
 
+def is_any_anonymous_volume_name(volume: str) -> bool:
+    """Return whether a volume name follows the pattern of some slot's anonymous volumes."""
+    return bool(re.fullmatch(rf"[^.]+\.[0-9]+\.{_SUFFIX.pattern}", volume))
+
+
 def build_image_mounts(
     service_name: str, slot: int, image_volumes: Iterable[str], mounts: Sequence[Mount]
 ) -> list[Mount]:

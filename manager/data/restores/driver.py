@@ -18,9 +18,9 @@ from manager.data.restores.core.progress import (
 )
 from manager.data.restores.core.rollback import (
     record_fallback,
-    revive_replicas,
     roll_back,
     settle_failed_start,
+    settle_rollback,
 )
 from manager.data.restores.stage import stage_volumes
 from manager.state.core.query import View
@@ -75,7 +75,7 @@ class RestoreDriver(Driver):
         """Bind the claims to the restored volumes, unless the lost node has come back."""
         check_source_lost(tx, operation)
         if operation.rollback_cause:
-            revive_replicas(tx, operation)
+            settle_rollback(tx, operation)
             node_name = get_node_name(tx, operation.target_node_id)
             volumes = get_restore(operation).volumes
             stale = {describe_kept_copy(node_name, volume.name, volume.copy) for volume in volumes}

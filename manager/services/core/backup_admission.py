@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -26,6 +26,7 @@ from manager.trust.core.checks import get_image
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import is_database
 from skep.api.labels.backups import (
+    COMMAND_LABELS,
     get_mount_backup_labels,
     list_backup_labels,
     select_backup_labels,
@@ -140,13 +141,14 @@ def review_backups(
         replace(mount, owner=owner) if owner and mount.spec.Name in service_names else mount
         for mount in iter_labelled_mounts(state, dict.fromkeys(removed_names))
     )
+    reviewed: dict[str, BackupSettings] = {}
     for volume_id, all_mounts in group_by_volume(state, labelled).items():
         volume, mounts = volume_id.name, select_own_mounts(state, volume_id, all_mounts)
         if not any(mount.spec.Name in service_names for mount in mounts):
             if any(mount.spec.Name in service_names for mount in all_mounts):
                 warnings.append(f"volume {volume}: only labels of its own scope set its backups")
             continue
-        settings = build_settings(state, volume_id, mounts)
+        settings = reviewed[volume] = build_settings(state, volume_id, mounts)
         is_one_stack = bool(mounts[0].owner) and len({mount.owner for mount in mounts}) == 1
         conflicts = errors if is_stack_complete or not is_one_stack else warnings
         conflicts += [f"volume {volume}: {text}" for text in _iter_conflicts(mounts)]
@@ -154,6 +156,8 @@ def review_backups(
         warnings += [f"volume {volume}: {text}" for text in _iter_warnings(settings, mounts)]
         if reason := explain_foreign_repository(state, settings.owner, settings.repository):
             warnings.append(f"volume {volume}: its backups will fail: {reason}")
+    for service in filter(None, (state.services.find(name=name) for name in sorted(service_names))):
+        warnings += _iter_split_sets(service.spec, reviewed)
     return errors, warnings
 
 
@@ -195,6 +199,7 @@ def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) ->
             mount.is_written and is_database(get_image(mount.spec), mount.target)
             for mount in mounts
         )
+        and not _is_beside_commands(mounts[0])
     ):
         yield LIVE_COPY_WARNING
     if settings.has_commands and mounts[0].is_job:
@@ -205,6 +210,28 @@ def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) ->
             f"its backup commands run in {settings.service_name}: to choose another service, put "
             "them into the labels of that service"
         )
+
+
+def _is_beside_commands(mount: LabelledMount) -> bool:
+    """Return whether a volume is an image's, and commands back up the service's own data."""
+    sources = [
+        mount.spec.Labels,
+        *map(get_mount_backup_labels, list_mounts(mount.spec.TaskTemplate)),
+    ]
+    return not mount.target and any(label.is_set(s) for s in sources for label in COMMAND_LABELS)
+
+
+def _iter_split_sets(spec: ServiceSpec, settings: Mapping[str, BackupSettings]) -> Iterator[str]:
+    """Warn if a service stops for the backup of only some of the volumes that it writes to."""
+    mounts = filter(is_data_volume, list_mounts(spec.TaskTemplate))
+    names = [name for mount in mounts for _, name in list_volume_names(spec, mount)[:1]]
+    stopped = next((settings[n] for n in names if n in settings and settings[n].stops), None)
+    for name in names:
+        if stopped and not (name in settings and settings[name].is_backed_up_with(stopped)):
+            yield (
+                f"volume {name}: it is not backed up together with {stopped.volume}: if "
+                f"{spec.Name} needs both from one moment, give them one schedule and repository"
+            )
 
 
 def is_database_of(slot: VolumeConsumer, volume: str) -> bool:

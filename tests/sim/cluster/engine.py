@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from agent.executor.core.task_to_container import LABEL_PREFIX, TaskContainer
 from agent.executor.interface import ExitStatus, RunningContainer
@@ -26,19 +26,12 @@ from skep.api.writers import (
 from skep.process.notifier import Notifier
 from tests.sim.cluster.disk import Disk
 from tests.sim.cluster.scheduler import Process
+from tests.stateful.data.steps import Files
 
 MISSING, CRASHING = "missing", "crashing"
 _MAX_PULL_S, _MAX_START_S, _MAX_STOP_S = 3.0, 0.3, 1.0
 _CRASH_S, _HEALTHY_S = 1.0, 2.0
 _UNKNOWN_EXIT_CODE = 255
-
-
-@dataclass
-class Volume:
-    """A named volume, and the stack that owns it."""
-
-    owner: str
-    labels: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(eq=False)
@@ -95,7 +88,7 @@ class SimulatedEngine:
 
     def __init__(self, kernel: Process, disk: Disk, on_change: Callable[[Container], None]) -> None:
         self.containers: dict[str, Container] = {}
-        self.volumes: dict[str, Volume] = {}
+        self.volumes: dict[str, Files] = {}
         self.images: set[str] = set()
         self.volumes_changed = Notifier()
         self.writers = WriterIndex()
@@ -108,7 +101,11 @@ class SimulatedEngine:
         return [container for container in self.containers.values() if container.is_running]
 
     def list_volumes(self) -> list[ReportedVolume]:
-        return [ReportedVolume(Name=name, Owner=v.owner) for name, v in self.volumes.items()]
+        return [
+            ReportedVolume(Name=name, Owner=v.owner, CopyOf=v.copy_of)
+            for name, v in self.volumes.items()
+            if not v.staging_for
+        ]
 
     def end(self, container: Container, code: int) -> None:
         """End a container's process, if it runs."""
@@ -175,7 +172,7 @@ class SimulatedEngine:
         await self._disk.write()
         created = self.containers[container.name] = Container(container)
         for name in created.volumes:
-            self.volumes.setdefault(name, Volume(container.stack))
+            self.volumes.setdefault(name, Files(container.stack))
             self.volumes_changed.notify()
         return container.name
 

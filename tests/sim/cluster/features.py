@@ -34,10 +34,10 @@ from agent.tunnel import feature as tunnel
 from agent.volumes import feature as volumes
 from agent.wireguard import feature as wireguard
 from agent.wireguard.sync import WireGuardSync
-from skep.api.errors import Unavailable
 from tests.fakes.counters import idle_sampler, idle_traffic_sampler
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_sockets import FakeTaskSockets
+from tests.sim.cluster.data_steps import DataNode
 from tests.sim.cluster.disk import DiskState
 
 if TYPE_CHECKING:
@@ -115,11 +115,14 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
     return tasks.build_hooks(worker)
 
 
-def _create_tunnel(context: NodeContext, _machine: Machine) -> Hooks:
-    async def refuse(_address: str) -> None:
-        raise Unavailable("a simulated daemon serves no API")
+def _create_tunnel(context: NodeContext, machine: Machine) -> Hooks:
+    node, data_node = context.node, DataNode(machine)
 
-    return tunnel.build_hooks(refuse, context.get(LogPublisher))
+    async def serve(address: str) -> None:
+        address, credentials = node.resolve_manager(address), node.get_credentials()
+        await data_node.serve_tunnel(machine.network.open_session_channel(address, credentials))
+
+    return tunnel.build_hooks(serve, context.get(LogPublisher))
 
 
 def _create_stats(context: NodeContext, _machine: Machine) -> Hooks:

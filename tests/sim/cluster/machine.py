@@ -47,6 +47,7 @@ class Machine:
         self.missing_releases: tuple[str, ...] = ()
         self.network = HostNetwork(world.network, address)
         self.disk = Disk(self.random)
+        self.storage = world.storage
         self.log_files = SimulatedLogFiles(self.disk)
         self.task_records = SimulatedTaskRecords(self.disk)
         self.engine = SimulatedEngine(world.kernel, self.disk, self._on_container_change)

@@ -69,6 +69,10 @@ OLD_BUGS = {
         "    if writer.service == rival.service:\n",
         "    return True\n    if writer.service == rival.service:\n",
     ),
+    # A recovery took the newest backup or copy, although a restore had replaced its data.
+    "undone-restore": OldBug(
+        "manager/data/restores/driver.py", "record_points(tx, operation)", "pass"
+    ),
 }
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from enum import StrEnum
 
@@ -17,11 +17,13 @@ _NOTICE_S = 20.0
 
 
 class Rule(StrEnum):
-    """The rules' names. `status.py`, `disk_rules.py` and `convergence.py` check some of them."""
+    """The rules' names. Other modules of this folder check some of them."""
 
     ONE_WRITER = "a database has one writer"
     PERMITTED_WRITERS = "a volume never has two writers outside a permitted set"
     DATA_STAYS = "a database starts only with all its data"
+    ONE_MOMENT = "a database starts only on volumes from one moment"
+    CHOSEN_DATA = "no recovery returns to other data than the operator has last chosen"
     DATABASE_STAYS = "only a drain of its node stops a database"
     RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
     ONE_MIGRATION = "one migration runs at a time"
@@ -44,12 +46,14 @@ class Oracle:
     """Watches the containers, and ends the run when one of `rules` is broken.
 
     drained:  the machines that the user has ever tried to drain.
+    on_start:  by service, a further check of each container that starts.
     permitted_writers:  by volume, how many containers of each service may write together.
     """
 
     def __init__(self, cluster: Cluster, rules: Collection[Rule] = DEFAULT_RULES) -> None:
         self.drained: list[Machine] = []
         self.permitted_writers = {DATA: Counter([DATABASE])}
+        self.on_start: dict[str, Callable[[Machine, Container], None]] = {}
         self._cluster = cluster
         self._rules = rules
         self._suspended = set(_TEMPORARY_RULES)
@@ -87,6 +91,8 @@ class Oracle:
         if len(running) > 1 and service in (DATABASE, MIGRATION):
             rule = Rule.ONE_WRITER if service == DATABASE else Rule.ONE_MIGRATION
             self.report(rule, f"these containers run: {running}")
+        if service in self.on_start:
+            self.on_start[service](machine, container)
         for volume in container.volumes:
             self._check_writers(machine, volume)
             self._record_write(machine, container, volume)

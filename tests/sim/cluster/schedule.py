@@ -13,6 +13,7 @@ from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.disk_rules import check_broken_disk, check_slow_disk
 from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS
+from tests.sim.cluster.ledger import Ledger
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
 from tests.sim.cluster.second_writers import MISTAKES, remove_second_service
@@ -26,6 +27,7 @@ _SLOW_RAFT = {"ElectionTick": 25, "HeartbeatTick": 5}
 # With a short log, a manager that was away or is new gets a snapshot.
 _SHORT_LOG = {"SnapshotInterval": 100, "LogEntriesForSlowFollowers": 10}
 _DEFAULT_RAFT_SHARE = 0.1
+_LEDGER_SHARE = 0.5
 _FAULT_DURATIONS_S = (0.5, 3, 10, 25, 60)
 _SHORT_FAULT_S = 3.0
 
@@ -62,6 +64,10 @@ class Schedule:
         await self._shop.install()
         await self._wait_converged()
         await wait_first(self._run_episodes(), watch_status(self._cluster, self._oracle))
+        # It comes last, because a recovery leaves findings that only the user can end.
+        if self._random.random() < _LEDGER_SHARE:
+            self._trace.add("schedule", "backups, restores and recoveries")
+            await Ledger(self._cluster, self._oracle, self._faults or [*FAULTS]).run_episode()
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()

@@ -25,6 +25,7 @@ class Files:
     copy_of: str = ""
     staging_for: str = ""
     is_outdated: bool = False
+    labels: dict[str, str] = field(default_factory=dict)
 
 
 class Steps:
@@ -146,7 +147,7 @@ class Steps:
         if step.IsStopped:
             self._check_not_mounted(step.Volume)
         await asyncio.sleep(_TRANSFER_S)
-        fields = ("Time", "Volume", "Owner", "ClusterID", "WriterID")
+        fields = ("Time", "Volume", "Owner", "ClusterID", "WriterID", "SetID", "SetVolumes")
         snapshot = steps.Snapshot(
             ID=f"{len(snapshots) + 1:08}".ljust(64, "0"),
             SizeBytes=len(writes),

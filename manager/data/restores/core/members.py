@@ -57,11 +57,12 @@ def choose_members(
         or request.Raw
         or (is_change_disabled(state, VOLUME_SETS) and not request.Replace)
     )
-    if is_alone:
+    if request.Only or request.Raw:
         snapshots = [replace(stored, others=(), missing=()) for stored in snapshots]
     first, source_owner, warnings = _choose_first(state, rights, request, snapshots)
     members, group = [first], find_group(state, first.location)
-    snapshot_of = {s.snapshot.Volume: s for s in (first.stored.others if first.stored else ())}
+    others = first.stored.others if first.stored and not is_alone else ()
+    snapshot_of = {stored.snapshot.Volume: stored for stored in others}
     copy_of = _map_other_copies(state, first.copy, group) if first.copy and not is_alone else {}
     for source in sorted({*snapshot_of, *copy_of}):
         name = _derive_name(request, source, source_owner)

@@ -13,7 +13,7 @@ from manager.data.operations.core.tasks import (
     list_broken_slots,
     list_tasks,
 )
-from manager.data.restores.core.points import read_points, write_points
+from manager.data.restores.core.points import read_points, record_points, write_points
 from manager.data.restores.core.progress import get_restore
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.core.actions import SetDesiredState
@@ -59,8 +59,6 @@ def roll_back(
     """Turn a restore into that of the copies which it has kept of these volumes."""
     restore = get_restore(operation)
     assert restore.fallback is not None
-    # From now on, the loss of the node must not bring back the data that has failed.
-    write_points(tx, operation, restore.fallback.points)
     volumes = [
         RestoredVolume(
             name=volume.name,
@@ -73,13 +71,17 @@ def roll_back(
         if volume.name in names
     ]
     restore = Restore(volumes=volumes, fallback=replace(restore.fallback, volumes=[]))
-    return replace(begin_rollback(operation, cause), restore=restore)
+    operation = replace(begin_rollback(operation, cause), restore=restore)
+    # Until the old data is back, a recovery must ask which data the user wants.
+    record_points(tx, operation)
+    return operation
 
 
-def revive_replicas(tx: Transaction, operation: VolumeOperation) -> None:
-    """Give a new start to the replicas whose restart policy has given up on the restored data."""
+def settle_rollback(tx: Transaction, operation: VolumeOperation) -> None:
+    """Bring back the restore points, and the replicas whose restart policy has given up since."""
     fallback = get_restore(operation).fallback
     assert fallback is not None
+    write_points(tx, operation, fallback.points)
     for name, tasks in group_replicas(list_tasks(tx, operation)).items():
         if name not in fallback.broken_slots and is_finished(tasks[-1], tx.now_ns):
             for task in tasks:

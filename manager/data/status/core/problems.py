@@ -21,6 +21,7 @@ from manager.state.objects.backup import (
 from manager.state.objects.volume_operation import STALL_MINUTES, VolumeOperation
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.redaction import hide_in_text
+from skep.api.anonymous_volumes import is_any_anonymous_volume_name
 from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -87,7 +88,11 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
         )
         return subject.report(Level.ERROR, "backup-late", message, back_up)
     is_relevant = last is not None and (record.schedule or is_recent(last.time_ns, now_ns))
-    if last is not None and is_relevant and last.is_empty and not is_cluster:
+    # Images declare volumes that always stay empty, beside the one with the data.
+    may_be_empty = is_cluster or (
+        last and last.set_id and is_any_anonymous_volume_name(record.volume)
+    )
+    if last is not None and is_relevant and last.is_empty and not may_be_empty:
         cause = "the dump command printed nothing" if last.is_dump else "the volume has no data"
         message = f"the backup of {_format_time(last.time_ns)} is empty: {cause}"
         command = f"skep volume backups {record.volume}"

@@ -47,6 +47,8 @@ class Nodes(FakeTunnels):
         self.marks = {}
         self.errors = {}
         self.taken = []
+        self.step_s = 0
+        self.refused_install = ""
 
     async def open(self, node_id, request):
         if request.path != steps.STEP_PATH:
@@ -55,7 +57,11 @@ class Nodes(FakeTunnels):
         self.taken.append(type(step))
         if isinstance(step, steps.FetchSnapshot):
             await asyncio.sleep(FETCH_S)
+        elif self.step_s:
+            await asyncio.sleep(self.step_s)
         event = steps.StepEvent(Error=self.errors.get(type(step), ""))
+        if isinstance(step, steps.InstallVolume) and step.Volume.Name == self.refused_install:
+            event = steps.StepEvent(Error="disk error")
         if not event.Error:
             result = self._take(node_id, step)
             event = steps.StepEvent(Result=msgspec.Raw(msgspec.json.encode(result)))

@@ -1,0 +1,80 @@
+"""A machine's side of moves, backups and restores: real tunnels, on simulated data."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, closing, suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from agent.data.runner import StepRunner
+from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
+from protos.tunnel import Multiplexer, TunnelStream
+from skep.api.types.volume_steps import STEP_PATH, VolumeStep
+from skep.process.tasks import cancel
+from skep.transport.channel import Channel, Stub
+from tests.stateful.data.steps import Steps
+
+if TYPE_CHECKING:
+    from tests.sim.cluster.machine import Machine
+
+
+class Storage:
+    """The repository, and the nodes as the peers of moves. It is the cluster of `Steps`."""
+
+    def __init__(self) -> None:
+        self.snapshots = {}
+        self.agents: dict[str, DataNode] = {}
+
+    def write_everywhere(self) -> None:
+        """Do nothing: simulated containers write only when they start."""
+
+
+class DataNode:
+    """Takes the steps for one daemon. It is the agent of `Steps`."""
+
+    failing_step = ""
+
+    def __init__(self, machine: Machine) -> None:
+        self.node_id = machine.name
+        self.files = machine.engine.volumes
+        self.list_started = machine.engine.list_running
+        self.steps = Steps(self, machine.storage)
+        self._machine = machine
+        handlers = self.steps.list_handlers()
+        self._runner = StepRunner(None, {k: partial(self._take, h) for k, h in handlers.items()})
+        machine.storage.agents[self.node_id] = self
+
+    @property
+    def is_cut_off(self) -> bool:
+        return not self._machine.daemon.process.is_alive
+
+    async def serve_tunnel(self, channel: Channel) -> None:
+        """Serve a tunnel to a manager until it ends."""
+        requests = []
+        tunnel = Multiplexer(lambda *head: requests.append(asyncio.create_task(self._serve(*head))))
+        try:
+            async with channel:
+                await tunnel.receive(Stub(channel, "skep.v1.Tunnel").Connect(tunnel.send()))
+        finally:
+            await cancel(*requests)
+
+    async def _serve(self, stream: TunnelStream, request: RequestHead) -> None:
+        with closing(stream), suppress(ConnectionError):
+            if request.path == STEP_PATH:
+                step = msgspec.json.decode(request.body, type=VolumeStep)
+                version = int(request.query.partition(b"=")[2])
+                stream.write_head(ResponseHead(status=200))
+                async with aclosing(self._runner.run(step, version)) as events:
+                    async for event in events:
+                        await stream.write(msgspec.json.encode(event) + b"\n")
+                stream.write_eof()
+
+    async def _take(self, handler, *arguments):
+        await self._machine.disk.write()
+        try:
+            return await handler(*arguments)
+        finally:
+            self._machine.engine.volumes_changed.notify()

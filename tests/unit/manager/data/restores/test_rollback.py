@@ -1,0 +1,144 @@
+"""A restore goes back to the old data if its services fail on the restored data."""
+
+import pytest
+from msgspec.structs import replace
+
+from manager.data.listing.core.prune import plan_prune
+from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.tasks import RestartCondition, RestartPolicy
+from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
+from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from tests.unit.manager.data.restores.world import find_other
+from tests.unit.manager.orchestrator.claims.world import app, volume
+
+NAMES = ["shop_pg", "shop_wal"]
+PG, WAL = volume("shop_pg"), volume("shop_wal", "/wal")
+OLD = dict.fromkeys(NAMES, "live")
+FAILED = {f"{name}.failed": "damaged" for name in NAMES}
+
+
+@pytest.fixture(autouse=True)
+def damaged_backup(world):
+    for name in NAMES:
+        world.back_up(name, "damaged", SetID="set", SetVolumes=NAMES)
+    for node_id, agent in world.agents.items():
+        key = node_id, "shop_pg"
+        agent._crashes = lambda image, key=key: (
+            image == "v1" and world.nodes.data.get(key) == "damaged"
+        )
+
+
+@pytest.fixture
+def home(world):
+    return world.run(app("db", PG, WAL))
+
+
+def wait_for(world, plan, phase, *, is_rolling_back):
+    for _ in range(20_000):
+        operation = world.view.volume_operations.require(plan.OperationID)
+        if (operation.phase, bool(operation.rollback_cause)) == (phase, is_rolling_back):
+            return
+        world.wait(0.05)
+    raise AssertionError(operation)
+
+
+def judge_copies(world, home):
+    volumes = [
+        MeasuredVolume(Volume=ReportedVolume(Name=v.name, Owner=v.owner, CopyOf=v.copy_of))
+        for v in world.view.node_volumes.by(node=home)
+    ]
+    verdicts = plan_prune(world.view, {home: volumes}, CopyPruneRequest(), world.env.store.now_ns())
+    return {verdict.Outcome for verdict in verdicts}
+
+
+def break_service(world, name, image):
+    world.plan_crashes(image, 1)
+    world.crash(name)
+    world.wait(20)
+
+
+@pytest.mark.parametrize("condition", [RestartCondition.ANY, RestartCondition.NONE])
+def test_service_returns_to_its_old_data(world, condition):
+    spec = app("db", PG, WAL)
+    template = replace(spec.TaskTemplate, RestartPolicy=RestartPolicy(Condition=condition))
+    home = world.run(replace(spec, TaskTemplate=template))
+
+    operation = world.restore("shop_pg", Replace=True)
+
+    assert operation.phase is Phase.FAILED
+    assert operation.message.endswith(f"; the old data is back on host-{home}")
+    assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
+    assert [".failed-" in note for note in operation.notes] == [True, True]
+
+
+def test_service_returns_to_its_old_node(world, home):
+    world.restore("shop_pg", Replace=True, Node=find_other(home))
+
+    assert (world.read(home), world.read(find_other(home))) == (OLD, FAILED)
+    assert world.list_nodes("db") == [home]
+
+
+@pytest.mark.parametrize(
+    "phase", [Phase.PREPARING, Phase.STOPPING, Phase.FINISHING, Phase.STARTING]
+)
+def test_new_leader_finishes_the_rollback(world, home, phase):
+    world.nodes.step_s = 0.2
+    plan = world.start_restore("shop_pg", Replace=True)
+    wait_for(world, plan, phase, is_rolling_back=True)
+
+    world.replace_leader()
+
+    assert world.finish(plan).phase is Phase.FAILED
+    assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
+
+
+def test_failed_install_of_one_volume_takes_back_the_others(world, home):
+    world.nodes.refused_install = "shop_wal"
+
+    operation = world.restore("shop_pg", Replace=True)
+
+    assert operation.message.endswith(f"disk error; the old data is back on host-{home}")
+    assert world.read(home) == OLD | {"shop_pg.failed": "damaged"}
+
+
+def test_service_that_was_broken_before_keeps_the_restored_data(world, home):
+    break_service(world, "db", "v1")
+
+    operation = world.restore("shop_pg", Replace=True)
+
+    assert world.read(home)["shop_pg"] == "damaged"
+    assert "did not work on the old data either" in operation.notes[-1]
+    assert f"--from-copy shop_pg.replaced-{operation.id[:8]} " in operation.notes[-1]
+
+
+@pytest.mark.parametrize(("image", "expected"), [("v1", "live"), ("v2", "damaged")])
+def test_only_the_services_that_worked_before_decide(world, image, expected):
+    reader = app("reader", volume("shop_pg", ReadOnly=True), image="v3")
+    home = world.run(app("db", PG, WAL, image=image), reader)
+    break_service(world, "reader", "v3")
+
+    world.restore("shop_pg", Replace=True)
+
+    assert world.read(home)["shop_pg"] == expected
+
+
+def test_restored_data_stays_if_the_old_node_is_lost(world, home):
+    plan = world.start_restore("shop_pg", Replace=True, Node=find_other(home))
+    wait_for(world, plan, Phase.STARTING, is_rolling_back=False)
+    world.lose(home)
+
+    assert world.finish(plan).phase is Phase.FAILED
+    assert world.homes == dict.fromkeys(NAMES, find_other(home))
+
+
+def test_prune_spares_the_old_data_until_the_service_is_healthy(world, home):
+    world.restore("shop_pg", Replace=True, NoRollback=True)
+    assert (world.read(home)["shop_pg"], judge_copies(world, home)) == (
+        "damaged",
+        {CopyOutcome.SPARED},
+    )
+
+    world.nodes.data[home, "shop_pg"] = "repaired"
+    world.wait(120)
+
+    assert judge_copies(world, home) == {CopyOutcome.REMOVABLE}
