@@ -30,6 +30,7 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.RetireVolume: staging.retire_volume,
     steps.OpenRepository: repository.open_repository,
     steps.BackUpVolume: backup.back_up_volume,
+    steps.BackUpVolumes: backup.back_up_volumes,
     steps.ListSnapshots: repository.list_snapshots,
     steps.FetchSnapshot: fetch.fetch_snapshot,
     steps.ForgetSnapshots: repository.forget_snapshots,

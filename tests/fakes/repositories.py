@@ -11,6 +11,7 @@ import msgspec
 
 from skep.api.types.volume_steps import (
     BackUpVolume,
+    BackUpVolumes,
     CheckRepository,
     ForgetSnapshots,
     ListSnapshots,
@@ -61,6 +62,10 @@ class FakeRepositories:
 
     async def take_step(self, node_id: str, step) -> StepEvent:
         self.steps.append((node_id, step))
+        if isinstance(step, BackUpVolumes):
+            events = [await self.take_step(node_id, part) for part in step.Steps]
+            result = msgspec.Raw(msgspec.json.encode([event.Result for event in events]))
+            return next((event for event in events if event.Error), StepEvent(Result=result))
         self.on_step(step)
         others = [s for _, s in self._running if s.Repository.Address == step.Repository.Address]
         if others and any(map(self._is_exclusive, [step, *others])):

@@ -1,4 +1,4 @@
-"""The step that backs up a volume.
+"""The steps that back up volumes.
 
 open ──► Before ──► snapshot of the files, or of a dump ──► After ──► receipt
 """
@@ -6,6 +6,8 @@ open ──► Before ──► snapshot of the files, or of a dump ──► Af
 from __future__ import annotations
 
 import secrets
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
 from typing import Final
 
 from msgspec.structs import replace
@@ -29,7 +31,7 @@ from agent.data.restic.survey import Survey
 from agent.data.safeguards.mounts import check_after_stop, check_before_stop
 from engine.volumes.staging import get_plain_volume
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import DUMP_FILE, BackUpVolume, Snapshot
+from skep.api.types.volume_steps import DUMP_FILE, BackUpVolume, BackUpVolumes, Snapshot
 from skep.process.tasks import run_both
 from skep.process.times import to_api_time
 
@@ -44,53 +46,106 @@ _PASSWORD_WARNING: Final = (
 
 async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgress) -> Snapshot:
     """Write a snapshot, and its receipt if it is complete. A warm-up has no receipt and no id."""
-    restic, token = Restic(step.Repository, env.data_root), secrets.token_hex(8)
-    spec = build_backup_spec(step, token)
-    snapshot = Snapshot(
-        ID="",
-        Time=to_api_time(spec.time_ns),
-        Volume=step.Volume,
-        Owner=step.Owner,
-        ClusterID=step.ClusterID,
-        WriterID=step.WriterID,
-        IsDump=bool(step.Dump),
-        SetID=step.SetID,
-        SetVolumes=step.SetVolumes,
-    )
-    files = FileBackup(env, restic, step)
     if step.IsWarmUp:
-        check_before_stop(env, step.Volume, allows_readers=True)
-    await (restic.open() if step.Dump else run_both(restic.open(), files.prepare()))
-    if step.IsWarmUp:
-        await files.save(spec, progress.update)
-        check_before_stop(env, step.Volume, allows_readers=True)
-        return snapshot
-    warnings, entry_count, layout = list[str](), 0, ""
-    async with run_hooks(env, step) as commands:
+        return await _VolumeBackup(env, step, progress).warm_up()
+    return (await _back_up(env, [step], progress))[0]
+
+
+async def back_up_volumes(
+    env: DataEnv, step: BackUpVolumes, progress: StepProgress
+) -> list[Snapshot]:
+    """Write the snapshots of several volumes, while all their hooks are in effect."""
+    return await _back_up(env, step.Steps, progress)
+
+
+async def _back_up(
+    env: DataEnv, steps: Sequence[BackUpVolume], progress: StepProgress
+) -> list[Snapshot]:
+    backups = [_VolumeBackup(env, step, progress) for step in steps]
+    for backup in backups:
+        await backup.prepare()
+    async with AsyncExitStack() as hooks:
+        keys = [(step.ContainerID, step.Before, step.After) for step in steps]
+        commands = {
+            key: await hooks.enter_async_context(run_hooks(env, step))
+            for key, step in dict(zip(keys, steps, strict=True)).items()
+        }
+        for key, backup in zip(keys, backups, strict=True):
+            await backup.save(commands[key])
+    return [await backup.confirm() for backup in backups]
+
+
+class _VolumeBackup:
+    """One volume's snapshot. Call `warm_up`, or else `prepare`, `save` and `confirm`."""
+
+    def __init__(self, env: DataEnv, step: BackUpVolume, progress: StepProgress) -> None:
+        self._env = env
+        self._step = step
+        self._progress = progress
+        self._restic = Restic(step.Repository, env.data_root)
+        self._files = FileBackup(env, self._restic, step)
+        self._token = secrets.token_hex(8)
+        self._spec = build_backup_spec(step, self._token)
+        self._layout = ""
+        self._snapshot = Snapshot(
+            ID="",
+            Time=to_api_time(self._spec.time_ns),
+            Volume=step.Volume,
+            Owner=step.Owner,
+            ClusterID=step.ClusterID,
+            WriterID=step.WriterID,
+            IsDump=bool(step.Dump),
+            SetID=step.SetID,
+            SetVolumes=step.SetVolumes,
+        )
+
+    async def warm_up(self) -> Snapshot:
+        """Upload the files, and check that a stop would free the volume."""
+        check_before_stop(self._env, self._step.Volume, allows_readers=True)
+        await self.prepare()
+        await self._files.save(self._spec, self._progress.update)
+        check_before_stop(self._env, self._step.Volume, allows_readers=True)
+        return self._snapshot
+
+    async def prepare(self) -> None:
+        """Do all that is possible before the hooks."""
+        opening = self._restic.open()
+        await (opening if self._step.Dump else run_both(opening, self._files.prepare()))
+
+    async def save(self, commands: BackupCommands) -> None:
+        """Write the snapshot."""
+        step, spec, progress = self._step, self._spec, self._progress
+        warnings, entry_count = list[str](), 0
         if step.Dump:
-            summary = await _save_dump(restic, commands, step, spec, progress)
+            summary = await _save_dump(self._restic, commands, step, spec, progress)
         else:
-            summary, found = await _save_files(env, files, step, spec, progress)
+            summary, found = await _save_files(self._env, self._files, step, spec, progress)
             warnings = await list_backup_losses(found)
-            entry_count, layout = found.entry_count, found.layout.to_text()
-    warnings += [f"the snapshot lacks metadata: {summary.skipped}"] if summary.skipped else []
-    warnings += [] if restic.has_literal_password else [_PASSWORD_WARNING]
-    size_bytes, file_count = summary.total_bytes_processed, summary.total_files_processed
-    receipt = build_receipt_spec(step, token, size_bytes, file_count, entry_count)
-    tags = receipt.tags | {SNAPSHOT_TAG: summary.snapshot_id[:8], LAYOUT_TAG: layout}
-    _, snapshot_id = await run_both(
-        _save_receipt(restic, replace(receipt, tags=tags), summary.snapshot_id),
-        restic.find_full_id(summary.snapshot_id),
-    )
-    progress.update(size_bytes, size_bytes)
-    return replace(
-        snapshot,
-        ID=snapshot_id,
-        SizeBytes=size_bytes,
-        FileCount=file_count,
-        EntryCount=entry_count,
-        Warnings=warnings,
-    )
+            entry_count, self._layout = found.entry_count, found.layout.to_text()
+        warnings += [f"the snapshot lacks metadata: {summary.skipped}"] if summary.skipped else []
+        warnings += [] if self._restic.has_literal_password else [_PASSWORD_WARNING]
+        self._snapshot = replace(
+            self._snapshot,
+            ID=summary.snapshot_id,
+            SizeBytes=summary.total_bytes_processed,
+            FileCount=summary.total_files_processed,
+            EntryCount=entry_count,
+            Warnings=warnings,
+        )
+
+    async def confirm(self) -> Snapshot:
+        """Write the receipt, and return the snapshot with its full id."""
+        saved = self._snapshot
+        receipt = build_receipt_spec(
+            self._step, self._token, saved.SizeBytes, saved.FileCount, saved.EntryCount
+        )
+        tags = receipt.tags | {SNAPSHOT_TAG: saved.ID[:8], LAYOUT_TAG: self._layout}
+        _, snapshot_id = await run_both(
+            _save_receipt(self._restic, replace(receipt, tags=tags), saved.ID),
+            self._restic.find_full_id(saved.ID),
+        )
+        self._progress.update(saved.SizeBytes, saved.SizeBytes)
+        return replace(saved, ID=snapshot_id)
 
 
 async def _save_files(

@@ -11,6 +11,7 @@ from manager.data.backups.core.plan import find_command_container
 from manager.data.backups.core.records import record_failure, record_success
 from manager.data.backups.core.shrinkage import describe_shrinkage
 from manager.data.operations.driver import Driver, OperationRun
+from manager.data.operations.steps import StepFailed
 from manager.data.repositories.core.access import Repository, load_repository
 from manager.data.repositories.core.records import get_writer_id
 from manager.data.repositories.open import open_repository, wait_for_turn
@@ -21,11 +22,18 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_owners import (
     get_scope_tag,
 )
+from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.volume_ids import (
     find_backup_record,
 )
 from manager.state.refs import get_cluster
-from skep.api.types.volume_steps import SNAPSHOT_LISTING, BackUpVolume, ListSnapshots, Snapshot
+from skep.api.types.volume_steps import (
+    SNAPSHOT_LISTING,
+    BackUpVolume,
+    BackUpVolumes,
+    ListSnapshots,
+    Snapshot,
+)
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
@@ -78,14 +86,40 @@ def _list_read_in_stop(operation: VolumeOperation) -> list[str]:
 
 
 async def _write_snapshots(run: OperationRun, repository: Repository, volumes: list[str]) -> None:
-    time_ns = run.store.now_ns()
-    for volume in volumes:
-        if run.operation.backups[volume].result is None:
-            snapshot = await _find_earlier_snapshot(run, repository, volume)
-            if snapshot is None:
-                step = await _begin_snapshot(run, repository, volume, time_ns)
-                snapshot = await run.step(run.operation.source_node_id, step, Snapshot)
-            await run.update(partial(_record_snapshots, repository, {volume: snapshot}))
+    operation, time_ns = run.operation, run.store.now_ns()
+    volumes = [volume for volume in volumes if operation.backups[volume].result is None]
+    is_joint = any(operation.backups[v].before or operation.backups[v].after for v in volumes)
+    node = run.view().nodes.get(operation.source_node_id)
+    if operation.other_backups and node is not None and not has_engine_0_5(node):
+        is_joint = False
+        await run.add_note(
+            f"warning: {node.display_name} runs a release before 0.5.0, which runs hooks for each "
+            "volume, and does not record that the snapshots are one set"
+        )
+    for batch in [volumes] if is_joint else [[volume] for volume in volumes]:
+        snapshots = await _write_batch(run, repository, batch, time_ns)
+        await run.update(
+            partial(_record_snapshots, repository, dict(zip(batch, snapshots, strict=True)))
+        )
+
+
+async def _write_batch(
+    run: OperationRun, repository: Repository, volumes: list[str], time_ns: int
+) -> list[Snapshot]:
+    """Write the snapshots that share a run of the hooks. If one is missing, all are repeated."""
+    node_id = run.operation.source_node_id
+    earlier = [await _find_earlier_snapshot(run, repository, volume) for volume in volumes]
+    if all(earlier):
+        return [*filter(None, earlier)]
+    steps = [await _begin_snapshot(run, repository, volume, time_ns) for volume in volumes]
+    if len(steps) == 1:
+        return [await run.step(node_id, steps[0], Snapshot)]
+    snapshots = await run.step(
+        node_id, BackUpVolumes(OperationID=run.id, Steps=steps), list[Snapshot]
+    )
+    if [snapshot.Volume for snapshot in snapshots] != volumes:
+        raise StepFailed("the node has reported the snapshots of other volumes")
+    return snapshots
 
 
 def _record_snapshots(

@@ -265,6 +265,13 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     SetVolumes: list[str] = field(default_factory=list)
 
 
+class BackUpVolumes(Struct, frozen=True, kw_only=True, tag=True):
+    """Write several snapshots between their hooks, each run once. Result: `list[Snapshot]`."""
+
+    OperationID: str
+    Steps: list[BackUpVolume]
+
+
 class ListSnapshots(Struct, frozen=True, kw_only=True, tag=True):
     """List the complete snapshots of one volume, or of all. Result: `list[Snapshot]`, by time.
 
@@ -429,6 +436,7 @@ VolumeStep: TypeAlias = (
     | CreateStaging
     | OpenRepository
     | BackUpVolume
+    | BackUpVolumes
     | ListSnapshots
     | FetchSnapshot
     | ForgetSnapshots

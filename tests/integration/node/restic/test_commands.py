@@ -10,7 +10,9 @@ import pytest
 from agent.data.commands import CommandFailed, ShellCommand, run_in_container
 from agent.data.env import DataEnv
 from agent.data.restic import hooks
+from agent.data.restic.backup import back_up_volumes
 from agent.data.restic.core.failures import RepositoryLocked
+from engine.volumes.create import create as create_volume
 from skep.api.errors import Unavailable
 from skep.api.types import volume_steps as steps
 from skep.process.tasks import cancel
@@ -100,6 +102,21 @@ async def test_files_are_read_between_the_hooks(node, container):
 
     assert (restored / "log").read_text() == "before\n"
     assert (node.volume / "log").read_text() == "before\nafter\n"
+
+
+async def test_set_is_read_in_one_run_of_the_hooks_and_is_recorded(node, container):
+    await create_volume(node.env.volumes, "wal")
+    names = ["wal", "data"]
+    fields = {"OperationID": "op", "Repository": node.access, "Owner": "shop", "ClusterID": "c1"}
+    fields |= {"Time": "2026-01-01T00:00:00Z", "SetID": "op", "SetVolumes": names, **HOOKS}
+    parts = [steps.BackUpVolume(Volume=name, ContainerID=container, **fields) for name in names]
+    step = steps.BackUpVolumes(OperationID="op", Steps=parts)
+
+    restored, _ = await node.fetch((await back_up_volumes(node.env, step, node.progress))[1])
+
+    assert (restored / "log").read_text() == "before\n"
+    assert (node.volume / "log").read_text() == "before\nafter\n"
+    assert [(s.SetID, s.SetVolumes) for s in await node.list_complete()] == [("op", names)] * 2
 
 
 @pytest.mark.parametrize("hook", ["Before", "After"])

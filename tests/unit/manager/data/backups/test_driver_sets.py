@@ -3,11 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
+from manager.data.core.snapshot_sets import map_sets
 from manager.state.objects.restore import RestorePoint
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.stacks import DeployState
-from skep.api.types.volume_steps import BackUpVolume
+from skep.api.types.volume_steps import BackUpVolume, BackUpVolumes
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.unit.manager.data.backups.world import backup, volume
 from tests.unit.manager.orchestrator.claims.world import app
@@ -149,3 +150,25 @@ def test_older_level_has_sets_only_for_a_stop(shop, stop, expected):
     shop.set_level(CompatibilityLevel.V0_4)
 
     assert shop.back_up("pg").volumes == expected
+
+
+def test_interrupted_set_with_hooks_is_repeated_as_a_whole(shop):
+    deploy(shop, before="lock", after="unlock")
+    statuses = shop.start_backups("pg")
+    shop.wait(2.5)
+
+    shop.replace_leader(1, from_snapshot=True)
+    shop.finish(statuses)
+
+    assert [len(step.Steps) for step in shop.restic.list_steps(BackUpVolumes)] == [2, 2]
+    assert [s.missing for s in map_sets(shop.restic.snapshots).values()] == [("wal",), (), ()]
+
+
+def test_older_node_gets_a_step_for_each_volume_and_a_warning(shop):
+    deploy(shop, before="lock", after="unlock")
+    shop.agents[shop.homes["pg"]].wire_version = 3
+    shop.replace_leader(1, from_snapshot=True)
+    shop.wait(5)
+
+    assert "runs a release before 0.5.0" in shop.back_up("pg").notes[0]
+    assert (len(list_sets(shop)), shop.restic.list_steps(BackUpVolumes)) == (2, [])
