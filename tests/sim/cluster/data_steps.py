@@ -13,7 +13,7 @@ from agent.data.runner import StepRunner
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import Multiplexer, TunnelStream
 from skep.api.types.volume_steps import STEP_PATH, VolumeStep
-from skep.process.tasks import cancel
+from skep.process.tasks import cancel, wait_first
 from skep.transport.channel import Channel, Stub
 from tests.stateful.data.steps import Steps
 
@@ -38,14 +38,13 @@ class DataNode:
     failing_step = ""
 
     def __init__(self, machine: Machine) -> None:
-        self.node_id = machine.name
+        self.node_id = ""
         self.files = machine.engine.volumes
         self.list_started = machine.engine.list_running
         self.steps = Steps(self, machine.storage)
         self._machine = machine
         handlers = self.steps.list_handlers()
         self._runner = StepRunner(None, {k: partial(self._take, h) for k, h in handlers.items()})
-        machine.storage.agents[self.node_id] = self
 
     @property
     def is_cut_off(self) -> bool:
@@ -53,11 +52,19 @@ class DataNode:
 
     async def serve_tunnel(self, channel: Channel) -> None:
         """Serve a tunnel to a manager until it ends."""
+        self.node_id = self._machine.node.node_id
+        self._machine.storage.agents[self.node_id] = self
         requests = []
         tunnel = Multiplexer(lambda *head: requests.append(asyncio.create_task(self._serve(*head))))
+        call = Stub(channel, "skep.v1.Tunnel").Connect()
+
+        async def send() -> None:
+            async for packet in tunnel.send():
+                await call.write(packet)
+
         try:
             async with channel:
-                await tunnel.receive(Stub(channel, "skep.v1.Tunnel").Connect(tunnel.send()))
+                await wait_first(tunnel.receive(call), send())
         finally:
             await cancel(*requests)
 

@@ -77,7 +77,10 @@ class Ledger:
     async def run_episode(self) -> None:
         """Give random commands, and lose the database's node after some of them."""
         await self.install()
-        await self.back_up()
+        for _ in range(5):
+            if not self._list_snapshot_ids():
+                await self.back_up()
+        assert self._list_snapshot_ids(), "no backup works"
         commands = (self.back_up, self.move, self.restore, self.restore_damaged, self.restore_copy)
         for _ in range(self._random.randint(1, 2)):
             for command in self._random.choices(commands, (3, 2, 3, 1, 2), k=3):
@@ -89,7 +92,7 @@ class Ledger:
         await self._wait_running()
 
     async def move(self) -> None:
-        await self._operate("/cluster/volume-moves", {"Volumes": [ROWS]})
+        assert await self._operate("/cluster/volume-moves", {"Volumes": [ROWS]}) or self._faults
         await self._wait_running()
 
     async def restore(self, index: int | None = None) -> None:

@@ -27,7 +27,6 @@ _SLOW_RAFT = {"ElectionTick": 25, "HeartbeatTick": 5}
 # With a short log, a manager that was away or is new gets a snapshot.
 _SHORT_LOG = {"SnapshotInterval": 100, "LogEntriesForSlowFollowers": 10}
 _DEFAULT_RAFT_SHARE = 0.1
-_LEDGER_SHARE = 0.5
 _FAULT_DURATIONS_S = (0.5, 3, 10, 25, 60)
 _SHORT_FAULT_S = 3.0
 
@@ -65,7 +64,7 @@ class Schedule:
         await self._wait_converged()
         await wait_first(self._run_episodes(), watch_status(self._cluster, self._oracle))
         # It comes last, because a recovery leaves findings that only the user can end.
-        if self._random.random() < _LEDGER_SHARE:
+        if self._cluster.world.seed % 2 == 0:
             self._trace.add("schedule", "backups, restores and recoveries")
             await Ledger(self._cluster, self._oracle, self._faults or [*FAULTS]).run_episode()
 
