@@ -6,14 +6,14 @@ import shutil
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
+from msgspec import structs
+
 from agent.data.cluster.image_archive import ImageArchive
 from agent.data.cluster.reader import Report, open_backup
 from engine.images.access.views import restrict_to_namespace
 from engine.images.env import ImagesEnv
 from engine.images.remove import delete_image
-from engine.images.tag import tag
 from skep.api.access.image_namespaces import split_namespace
-from skep.api.errors import SkepError
 from skep.api.types.cluster_backups import (
     BackupImage,
     RepositoryRestoreRequest,
@@ -38,7 +38,7 @@ async def restore_cluster(
     try:
         async with open_backup(request.Repository, request.Choice, data_root, report) as backup:
             await backup.read_images(importer.add)
-            await importer.add_tags(report)
+            await importer.add_tags()
             report(RestoreEvent(Message="Starting the manager"))
             node_id = await create_swarm(backup.path, backup.key)
     except BaseException:
@@ -77,18 +77,19 @@ class _Importer:
         images.store.resolve(str(image.Grant.reference))
         self._images.append(image)
 
-    async def add_tags(self, report: Report) -> None:
+    async def add_tags(self) -> None:
         """Give the images their tags, except those that this node has used for other images."""
         taken = set(map(split_namespace, self._old_names))
         for image in self._images:
-            images, grant = restrict_to_namespace(self._env, image.Namespace), image.Grant
+            store = restrict_to_namespace(self._env, image.Namespace).store
+            repository, pinned = image.Grant.Repository, str(image.Grant.reference)
             for tag_name in image.Tags:
-                if (image.Namespace, name := f"{grant.Repository}:{tag_name}") not in taken:
+                if (image.Namespace, name := f"{repository}:{tag_name}") not in taken:
                     self._names.add(name)
-                    try:
-                        await tag(images, str(grant.reference), grant.Repository, tag_name)
-                    except SkepError as error:
-                        report(RestoreEvent(Warning=f"cannot tag {name}: {error.message}"))
+                    record = structs.replace(
+                        store.resolve(pinned), tagged_ns=self._env.clock.now_ns()
+                    )
+                    await store.tag(name, record, store.find_index(pinned))
 
     async def undo(self) -> None:
         store = self._env.store
