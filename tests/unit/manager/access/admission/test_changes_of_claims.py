@@ -94,7 +94,10 @@ def test_administrators_service_follows_a_volume_whose_name_the_scope_reserves(t
     deploy(teams)
     ((_, home),) = get_homes(teams)
 
-    teams.create("root", "backup", DATA)
+    reader = mount("volume", "shop_data", VolumeOptions=IN_SHOP, ReadOnly=True)
+    teams.create("root", "backup", reader)
+    teams.create("root", "writer", DATA)
     teams.wait(5)
 
     assert get_nodes(teams, "backup") == {1: home}
+    assert get_nodes(teams, "writer") == {}
