@@ -105,7 +105,7 @@ RECIPES = {
         "redis-cli -e $1",
         REDIS,
     ),
-    "sqlite": (configure("sqlite"), SQLITE, SQL),
+    "sqlite": (configure("sqlite", healthcheck={"test": "true", "interval": "1s"}), SQLITE, SQL),
 }
 
 
@@ -159,6 +159,7 @@ def test_recipe_brings_the_rows_back(swarm, name):
 
     shell.run(manager, f"skep volume backup {name}_rows")
     run_client(manager, name, client, change)
+    assert "is proven" in shell.run(manager, f"skep volume trial {name}_rows", timeout_s=200)
     shell.run(manager, f"skep volume restore {name}_rows --replace", timeout_s=200)
 
     assert run_client(manager, name, client, read) == "kept"
