@@ -825,6 +825,26 @@ ERRORS_OF_PLANNED_STOPS: Final = _corrected_in_0_5(
     "can cause the error `error-rate` at once",
     "causes it only if requests fail for 30 seconds",
 )
+IMAGE_VOLUME_BACKUPS: Final = _corrected_in_0_5(
+    "a volume that an image declares, beside one with a dump or with its own backup labels",
+    "has no backup, and keeps `skep node recover` from starting its service",
+    "is backed up as files",
+)
+RESTORE_ROLLBACKS: Final = _corrected_in_0_5(
+    "a restore on whose data a working service fails",
+    "fails, and leaves the service on that data",
+    "fails, and brings the old data back, unless it has `--no-rollback`",
+)
+UNPROVEN_REPLACEMENTS: Final = _corrected_in_0_5(
+    "`skep volume prune`, while a service of the volume has no healthy task",
+    "deletes the volume's kept copies",
+    "spares them, unless it has `--force`",
+)
+RECOVERIES_AFTER_RESTORES: Final = _corrected_in_0_5(
+    "`skep node recover`, for a volume without a backup since its last restore",
+    "takes the newest backup of the replaced data",
+    "takes the restored snapshot, or else asks for `--from-backups`",
+)
 STOPPED_VOLUME_SETS: Final = _corrected_in_0_5(
     "a service with several volumes and `skep.backup.stop`",
     "stops for each volume's backup, and for each volume's restore",

@@ -1,14 +1,15 @@
 """Restores: `skep volume backups`, `skep volume restore` and `skep node recover`.
 
     snapshots.py        lists the snapshots of repositories, through a node
-    restore.py          starts the restore of one volume, as core/plan.py decides
+    restore.py          starts the restore of a set, as core/members.py and core/plan.py decide
     recover.py          starts a restore for each group of a lost node's volumes, as
                         core/lost_nodes.py and core/recovery.py decide
-    driver.py           fetches snapshots into staging volumes, and installs them
+    driver.py           installs the staging volumes that stage.py fills
     load.py             loads a dump, in the one-off task of core/load_task.py
     core/snapshots.py   decides who sees a snapshot, and chooses one
     core/volumes.py     gives a restored volume its owner, labels, claim and load command
-    core/targets.py     chooses the node
+    core/rollback.py    turns a failed restore back to the old data
+    core/points.py      records the restored data in its claim, for later recoveries
     core/start.py       stores the operation
 
 Invariants:
