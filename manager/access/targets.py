@@ -46,7 +46,7 @@ def find_owner(view: View, request: AccessRequest) -> OwnedObject:  # noqa: C901
             node = resolve(NODES, view.nodes, ref)
             owned = OwnedObject("", node.id, node.display_name)
         case "claim":
-            claim = resolve_claims(view, ref)[0]
+            claim = resolve_claims(view, ref, request.rights)[0]
             owned = OwnedObject(get_owner(claim), name=claim.name)
         case _:
             owned = OwnedObject("")

@@ -28,6 +28,7 @@ class FindingSubject(Struct, frozen=True):
     kind: str
     name: str = ""
     node_id: str = ""
+    stack: str = ""
 
     def report(self, level: FindingLevel, reason: str, message: str, command: str) -> Finding:
         """Return a finding, with its message truncated to one short line."""
@@ -38,6 +39,7 @@ class FindingSubject(Struct, frozen=True):
             Name=self.name,
             Message=sanitize_line(message),
             Command=command,
+            Stack=self.stack,
             NodeID=self.node_id,
         )
 

@@ -9,7 +9,7 @@ from itertools import chain, islice
 import structlog
 from msgspec.structs import replace
 
-from manager.inventory.core.locations import list_data_nodes
+from manager.inventory.core.locations import find_task_namesake_nodes, list_data_nodes
 from manager.loops.controller import NEVER, run_controller
 from manager.scheduler.core.constraint import is_met
 from manager.scheduler.core.partitions import PartitionedNodes
@@ -304,7 +304,10 @@ def create_scheduler(
         lambda task, node: volume_placement.explain_unfit(get_view(), task, node),
         lambda task: list_data_nodes(get_view(), task),
         find_image_nodes=lambda task: find_image_nodes(get_view(), task),
-        find_imageless_nodes=lambda task: find_imageless_nodes(get_view(), task, is_local_digest),
+        find_rejecting_nodes=lambda task: {
+            *find_imageless_nodes(get_view(), task, is_local_digest),
+            *find_task_namesake_nodes(get_view(), task),
+        },
     )
 
 

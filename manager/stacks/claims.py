@@ -165,7 +165,7 @@ def _place_group(
         error
         for consumer, mount in _iter_new_mounts(tx, change, members)
         if not find_mount_claims(tx, consumer, mount)
-        and not is_on_shared_storage(tx, mount.source)
+        and not is_on_shared_storage(tx, mount.source, consumer.stack)
         and (error := _adopt(changeset, group, consumer, mount))
     ]
     if not errors and first.mounts and count_tasks(group) > 1:

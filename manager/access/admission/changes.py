@@ -17,7 +17,12 @@ from manager.access.admission.core.services import (
     choose_confinement,
     require_existing_entitlements,
 )
-from manager.orchestrator.claims.core.consumers import list_claim_services, uses_claim
+from manager.orchestrator.claims.core.consumers import (
+    get_service_consumer,
+    list_claim_services,
+    list_slots,
+    uses_claim,
+)
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, VolumeBackup
@@ -25,7 +30,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.secret import SyncProblem
-from manager.state.objects.service import Revision
+from manager.state.objects.service import Revision, Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
@@ -112,8 +117,11 @@ def _admit_volume_operation(
         for service in list_claim_services(tx, claim)
         if any(uses_claim(tx, task, claim) for task in tx.tasks.by(service=service.id))
     ]
-    for owned in (operation, *claims, *services):
+    for owned in (operation, *claims):
         review.rights.require("update", "claim", get_owner(owned), operation.title)
+    for service in services:
+        if not review.rights.allows("update", "claim", get_owner(service)):
+            _admit_foreign_stop(review, operation, service)
     for volume in operation.restore.volumes if operation.restore and old is None else ():
         if volume.load is not None:  # a dump can make its load command do anything
             loader = tx.services.require(volume.load.service_id)
@@ -124,6 +132,19 @@ def _admit_volume_operation(
         raise PermissionDenied(
             f"the keys 'nodes' and 'managers' of the scope {scope.Name} exclude the node "
             f"{node.display_name}"
+        )
+
+
+def _admit_foreign_stop(review: Review, operation: VolumeOperation, service: Service) -> None:
+    """Let a volume's owner restart another scope's reader, which must not block a restore."""
+    consumer = get_service_consumer(review.tx, service)
+    slots = list_slots(review.tx, consumer) if consumer else []
+    writes = any(m.is_written and m.source in operation.volumes for s in slots for m in s.mounts)
+    is_scoped = review.rights.get_scope(get_owner(service)) is not None
+    if writes or not is_scoped or operation.target_node_id not in ("", operation.source_node_id):
+        raise PermissionDenied(
+            f"{review.rights.user} lacks the right 'update claim' on a service outside the scope, "
+            f"which mounts the data and would stop for the {operation.title}: ask an administrator"
         )
 
 

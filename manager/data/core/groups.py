@@ -130,7 +130,10 @@ def _iter_slots(state: State) -> Iterator[tuple[VolumeConsumer, list[str]]]:
                 for mount in slot.mounts
                 if find_mount_claims(state, slot, mount)
                 or (mount.kind is DataKind.BIND and mount.is_written)
-                or (mount.kind is DataKind.VOLUME and not is_on_shared_storage(state, mount.source))
+                or (
+                    mount.kind is DataKind.VOLUME
+                    and not is_on_shared_storage(state, mount.source, slot.stack)
+                )
             ]
             sources += [name for c in list_consumer_claims(state, slot) for name in c.sources]
             if sources:

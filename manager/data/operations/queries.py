@@ -14,6 +14,7 @@ from manager.data.operations.loop import OperationLoop
 from manager.orchestrator.claims.core.consumers import State
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -92,7 +93,7 @@ def _render_with_progress(env: DataEnv, operation: VolumeOperation) -> VolumeOpe
 def _resolve(env: DataEnv, state: State, ref: str) -> VolumeOperation:
     """Find an operation by its id, by a prefix of it, or by a volume that it works on now."""
     # The view of a request that writes is not filtered.
-    operations = [o for o in state.volume_operations if may_list(env.rights, o.owner)]
+    operations = [o for o in state.volume_operations if may_list(env.rights, get_owner(o))]
     matches = [o for o in operations if ref == o.id or (o.is_active and ref in o.volumes)]
     matches = matches or [o for o in operations if o.is_active and ref in o.subjects]
     matches = matches or [operation for operation in operations if operation.id.startswith(ref)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from manager.data.core.locations import UnknownVolume, locate_data
+from manager.data.core.locations import UnknownVolume, locate_data, may_list
 from manager.data.operations.steps import run_step
 from manager.data.repositories.core.access import (
     Repository,
@@ -78,7 +78,7 @@ async def read_snapshots(
     step = ListSnapshots(Repository=repository.access, MayBePartial=problems is not None)
     try:
         async with asyncio.timeout(LIST_TIMEOUT_S):
-            node = _choose_node(view, repository, volume)
+            node = _choose_node(view, env.rights, repository, volume)
             snapshots = await run_step(open_stream, node, step, SNAPSHOT_LISTING)
     except (Conflict, Unavailable, TimeoutError) as error:
         reason = str(error) or f"it has not answered within {LIST_TIMEOUT_S:g} s"
@@ -180,11 +180,13 @@ def load_used_repositories(
     return [*by_address.values()]
 
 
-def _choose_node(state: State, repository: Repository, volume: str) -> Node:
+def _choose_node(
+    state: State, rights: Rights | Unrestricted, repository: Repository, volume: str
+) -> Node:
     """Prefer the volume's home for a folder, which may be on that node alone."""
     scope = find_stack_scope(state, repository.owner)
     for claim in state.claims.by(source=volume) if repository.is_folder else ():
-        home = state.nodes.get(claim.node_id)
+        home = state.nodes.get(claim.node_id) if may_list(rights, claim.owner) else None
         if home and is_schedulable(home) and (scope is None or may_run_on(scope, home)):
             return home
     return choose_repository_node(state, repository)

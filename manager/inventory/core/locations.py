@@ -20,6 +20,7 @@ from manager.state.objects.node import node_volume_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.volume_ids import find_namesake_nodes
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.tasks import TaskState
 
@@ -139,6 +140,12 @@ def list_data_nodes(state: View | Transaction, task: Task) -> list[str]:
                 max(created_at, copy.created_at),
             )
     return sorted(ranks, key=ranks.__getitem__, reverse=True)
+
+
+def find_task_namesake_nodes(state: View | Transaction, task: Task) -> set[str]:
+    """Return the nodes on which another scope has a volume of a name that a task mounts."""
+    names = [mount.name for mount in list_task_mounts(task)]
+    return find_namesake_nodes(state, names, get_owner(state.services.get(task.service_id)))
 
 
 def locate_slot_copies(

@@ -98,7 +98,7 @@ class AlertLoop(StatelessController):
         router, now_ns = WebhookRouter(view), self._store.now_ns()
         problems: defaultdict[str, dict[str, Finding]] = defaultdict(dict)
         for key, finding in tracker.confirmed.items():
-            for webhook_id in router.route(finding.Kind, finding.Name):
+            for webhook_id in router.route(finding):
                 problems[webhook_id][key] = finding
         for queue in view.alert_queues:
             if queue.id not in router.webhooks:

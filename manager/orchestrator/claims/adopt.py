@@ -94,7 +94,7 @@ def _list_adoptable_mounts(
         for mount in consumer.mounts
         if (mount.is_per_slot or consumer.slot <= 1)
         and mount.is_written
-        and not is_on_shared_storage(tx, mount.source)
+        and not is_on_shared_storage(tx, mount.source, consumer.stack)
         and (mount.kind is not DataKind.ANONYMOUS or find_mount_claims(tx, consumer, mount))
     ]
     if not mounts:

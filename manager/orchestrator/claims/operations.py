@@ -34,8 +34,13 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.targets import is_live_task
+from manager.state.queries.volume_ids import (
+    list_volume_claims,
+)
 from manager.state.queries.volume_operations import VolumeBusy, list_claim_operations
 from manager.state.refs import resolve
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.claims import ClaimState, ClaimStatus
 from skep.api.types.tasks import TaskState
@@ -78,7 +83,7 @@ async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> list[str]:
     """
 
     def change(tx: Transaction) -> list[str]:
-        claims = _resolve_or_claim(tx, name)
+        claims = _resolve_or_claim(tx, name, env.rights)
         return move_claims(tx, claims, resolve(NODES, tx.nodes, node_ref))
 
     return await env.store.update(change)
@@ -113,7 +118,7 @@ async def release_claim(env: ClusterEnv, name: str) -> list[str]:
     """
 
     def change(tx: Transaction) -> list[str]:
-        claims = _resolve_or_claim(tx, name)
+        claims = _resolve_or_claim(tx, name, env.rights)
         warnings = [warning for claim in claims for warning in _stop_claim_tasks(tx, claim)]
         for claim in claims:
             tx.claims.remove(claim.id)
@@ -124,15 +129,16 @@ async def release_claim(env: ClusterEnv, name: str) -> list[str]:
     return await env.store.update(change)
 
 
-def resolve_claims(state: State, name: str) -> list[Claim]:
+def resolve_claims(state: State, name: str, rights: Rights | Unrestricted) -> list[Claim]:
     """Return the named claim; for `SERVICE.SLOT`, the claims on all data that the slot mounts.
 
-    Errors:  NoSuchClaim; Conflict if the name matches volumes in several scopes.
+    Errors:  NoSuchClaim; Conflict if the name matches volumes in several of the user's scopes.
     """
     claims = _list_slot_claims(state, name)
     if claims:
         return claims
     claims = [claim for claim in state.claims.by(source_name=name) if claim.node_id]
+    claims = [claim for claim in claims if _may_update(rights, claim.owner)] or claims[:1]
     if len(claims) > 1:
         raise Conflict(f"several claims are named {name}: name a slot instead, as SERVICE.SLOT")
     if not claims:
@@ -169,13 +175,17 @@ def _list_slot_claims(state: State, name: str) -> list[Claim]:
     return [*filter(None, [slot_claim]), *(claim for claim in claims if claim.source)]
 
 
-def _resolve_or_claim(tx: Transaction, name: str) -> list[Claim]:
+def _may_update(rights: Rights | Unrestricted, stack: str) -> bool:
+    return rights is UNRESTRICTED or rights.allows("update", "claim", stack)
+
+
+def _resolve_or_claim(tx: Transaction, name: str, rights: Rights | Unrestricted) -> list[Claim]:
     """Resolve the name to existing claims, or create a claim for an adoptable volume."""
     try:
-        return resolve_claims(tx, name)
+        return resolve_claims(tx, name, rights)
     except NoSuchClaim:
         copies = tx.node_volumes.by(volume=name)
-        if not copies or tx.claims.count(source=name):
+        if not copies or list_volume_claims(tx, name, copies[0].owner):
             raise
     owner, node = copies[0].owner, tx.nodes.require(copies[0].node_id)
     claim = Claim(
@@ -194,7 +204,7 @@ def _record_release(tx: Transaction, claim: Claim) -> None:
     if tx.schema < FIELDS[Claim]["source"]:
         return
     for volume in claim.volumes:
-        if not volume.startswith("/") and not tx.claims.count(source=volume):
+        if not volume.startswith("/") and not list_volume_claims(tx, volume, claim.owner):
             tombstone_id = source_claim_id(claim.realm, volume)
             store_claim(tx, Claim(id=tombstone_id, owner=claim.owner, source=volume))
 

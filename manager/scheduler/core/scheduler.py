@@ -86,7 +86,8 @@ class Scheduler:
     `explain_volumes` returns why a task's cluster volumes are unavailable on a node, or "".
     `list_data_nodes` returns the ids of the nodes that have a task's volumes, the best first.
     `find_image_nodes` returns the ids of the nodes that probably have a task's image.
-    `find_imageless_nodes` returns the ids of the nodes that cannot fetch it.
+    `find_rejecting_nodes` returns the ids of the nodes that cannot fetch it, or on which another
+    scope has a volume of the same name.
     """
 
     def __init__(
@@ -96,9 +97,9 @@ class Scheduler:
         explain_volumes: Callable[[Task, Node], str] = lambda _task, _node: "",
         list_data_nodes: Callable[[Task], Sequence[str]] = lambda _: (),
         find_image_nodes: Callable[[Task], Collection[str]] = lambda _: (),
-        find_imageless_nodes: Callable[[Task], Collection[str]] = lambda _: (),
+        find_rejecting_nodes: Callable[[Task], Collection[str]] = lambda _: (),
     ) -> None:
-        self._find_imageless_nodes = find_imageless_nodes
+        self._find_rejecting_nodes = find_rejecting_nodes
         self._find_image_nodes = find_image_nodes
         self._list_data_nodes = list_data_nodes
         self._explain_volumes = explain_volumes
@@ -382,7 +383,7 @@ class Scheduler:
         decisions = (
             self._keep_in_place(sample, task_ids)
             or self._place_pull_retries(sample, task_ids, now_ns)
-            or self._place_local_image(sample, task_ids, now_ns)
+            or self._avoid_rejecting_nodes(sample, task_ids, now_ns)
             or self._retry_with_shared_reservation(self._place(sample, task_ids, now_ns))
         )
         self._record_assignments(version, decisions)
@@ -430,12 +431,14 @@ class Scheduler:
                 return [decision for decision in decisions if isinstance(decision, Assignment)]
         return []
 
-    def _place_local_image(self, sample: Task, task_ids: list[str], now_ns: int) -> list[Decision]:
-        """Place tasks on nodes that can fetch their image, if some nodes cannot.
+    def _avoid_rejecting_nodes(
+        self, sample: Task, task_ids: list[str], now_ns: int
+    ) -> list[Decision]:
+        """Place tasks on nodes that would accept them, if some nodes would not.
 
         Tasks that fit on no such node, and tasks with volume data, are scheduled normally.
         """
-        if not (avoided_ids := self._find_imageless_nodes(sample)):
+        if not (avoided_ids := self._find_rejecting_nodes(sample)):
             return []
         if self._get_requirements(sample).writes_volume:
             tasks = filter(None, map(self._pending.task, task_ids))

@@ -7,6 +7,7 @@ either, and both survive a move, a restore and the loss of the node.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from manager.state.core.query import View
@@ -15,7 +16,7 @@ from manager.state.objects.backup import VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import NodeVolume
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.scopes import find_stack_scope, has_volume_access
+from manager.state.queries.scopes import find_stack_scope, has_volume_access, may_use_volume
 
 
 class VolumeID(NamedTuple):
@@ -35,6 +36,20 @@ def list_volume_copies(state: View | Transaction, name: str, stack: str) -> list
     """Return the nodes' copies of the volume that `stack` knows by a name, without namesakes."""
     copies = state.unfiltered.node_volumes.by(volume=name)
     return [copy for copy in copies if has_volume_access(state, stack, name, copy.owner)]
+
+
+def find_namesake_nodes(state: View | Transaction, names: Iterable[str], stack: str) -> set[str]:
+    """Return the nodes that would reject a stack's task, since a namesake has a volume's name."""
+    if find_stack_scope(state, stack) is None:
+        return set()
+    state, node_ids = state.unfiltered, set[str]()
+    for name in names:
+        holders: list[Claim | NodeVolume] = [
+            *state.claims.by(source=name),
+            *state.node_volumes.by(volume=name),
+        ]
+        node_ids |= {h.node_id for h in holders if not may_use_volume(state, stack, name, h.owner)}
+    return node_ids
 
 
 def find_volume_owner(state: View | Transaction, name: str, stack: str) -> str | None:

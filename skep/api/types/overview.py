@@ -44,7 +44,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     Output:   a few of that task's last lines, preferably errors; only on request.
     IsUnknown:
               evidence is missing, so the object may or may not work.
-    Stack:    the stack of a service.
+    Stack:    the stack of a service or a volume.
     NodeID:   the node at which the problem lies, if there is one.
     IsCause:  this fault of a node explains the other problems with its `NodeID`.
     """

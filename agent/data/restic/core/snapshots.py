@@ -83,7 +83,7 @@ def build_receipt_spec(
 ) -> SnapshotSpec:
     """Describe the receipt. It has the sizes, which restic 0.14 does not list."""
     counts = {_BYTES: str(size_bytes), _FILES: str(files), _ENTRIES: str(entries)}
-    return _build_spec(step, {_RECEIPT: token, **counts})
+    return _build_spec(step, {_OWNER: step.Owner, _RECEIPT: token, **counts})
 
 
 def select_complete(snapshots: Sequence[ResticSnapshot]) -> list[Snapshot]:

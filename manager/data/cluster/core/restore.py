@@ -78,7 +78,9 @@ def _claim_backed_up_volumes(tx: Transaction) -> None:
     """Give a home to each volume that has backups, or its service would start on an empty one."""
     volumes = list_backed_up_volumes(tx)
     for consumer, mount in _iter_volume_mounts(tx):
-        is_local = mount.source in volumes and not is_on_shared_storage(tx, mount.source)
+        is_local = mount.source in volumes and not is_on_shared_storage(
+            tx, mount.source, consumer.stack
+        )
         if is_local and not find_mount_claims(tx, consumer, mount):
             _claim_volume(tx, consumer, mount)
 

@@ -18,6 +18,9 @@ from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
+from manager.state.queries.volume_ids import (
+    list_volume_operations,
+)
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, ListedCopy, PrunedCopy
 from skep.api.types.volume_operations import VolumeOperationPhase
@@ -86,7 +89,7 @@ def _judge(
 
 def _find_need(view: View, answers: Answers, group: VolumeGroup) -> str:
     """Return why a volume's kept copies may still be needed; "" if they are not."""
-    for operation in view.unfiltered.volume_operations.by(volume=group.name):
+    for operation in list_volume_operations(view, group.name, group.owner):
         if operation.is_active:
             return f"a {operation.kind} of {group.name} is in progress"
     if not answers.keys().isdisjoint(group.places):

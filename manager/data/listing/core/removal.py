@@ -17,7 +17,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, source_claim_id
 from manager.state.objects.node import node_volume_id
 from manager.state.objects.owners import get_owner
-from manager.state.queries.node_release import has_engine_0_4
+from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import has_volume_access
 from manager.state.queries.volume_ids import (
@@ -50,7 +50,7 @@ def plan_removal(
         _check_unmounted(view, group)
     for node in filter(None, map(view.nodes.get, sorted(node_ids))):
         subject = f"{node.display_name} has data of {group.name}, and"
-        if not has_engine_0_4(node):
+        if not has_engine_0_5(node):
             raise Conflict(f"{subject} runs a release before 0.5.0: use `docker volume rm` there")
         if node.id not in answers:
             raise Conflict(f"{subject} does not answer: start or remove it, or use --node")

@@ -20,7 +20,7 @@ from manager.state.queries.data_owners import (
     find_snapshot_scope,
     get_access_settings,
     get_scope_id,
-    is_left_behind,
+    is_snapshot_of,
 )
 from manager.state.queries.volume_ids import VolumeID, find_backup_record, is_same_volume
 from skep.api.access.grants import NO_POLICY
@@ -135,7 +135,9 @@ def _iter_dependent_volumes(
     state: State, snapshots: Sequence[StoredSnapshot]
 ) -> Iterator[VolumeID]:
     """Yield the snapshots' volumes, and each volume whose last backup is in a set with them."""
-    yield from (s.volume_id for s in snapshots if not is_left_behind(state, s.snapshot))
+    yield from (
+        s.volume_id for s in snapshots if is_snapshot_of(state, s.snapshot, s.snapshot.Owner)
+    )
     set_ids = {stored.snapshot.SetID for stored in snapshots} - {""}
     for record in state.volume_backups:
         if record.last_good and record.last_good.set_id in set_ids and not record.former_scope_id:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from manager.data.status.core.problems import get_subject, list_problems
 from manager.reporting.metrics import Gauge
 from manager.state.core.query import View
-from manager.state.objects.backup import BackupFailure
+from manager.state.objects.backup import BackupFailure, VolumeBackup
 
 _LABELS = ("kind", "name")
 
 
 def build_backup_gauges(view: View, now_ns: int) -> list[Gauge]:
     """Return gauges for each volume that has a schedule or a backup, and for each repository."""
-    records = {(s.kind, s.name): r for r in view.volume_backups for s in [get_subject(r.volume)]}
+    records = _map_records(view)
     good = {labels: record.last_good for labels, record in records.items() if record.last_good}
     checks = {("repository", record.secret): record.check for record in view.backup_repositories}
     gauges = {
@@ -51,6 +51,16 @@ def build_backup_gauges(view: View, now_ns: int) -> list[Gauge]:
             (*_LABELS, "reason", "level"),
         ),
     ]
+
+
+def _map_records(view: View) -> dict[tuple[str, str], VolumeBackup]:
+    """Return the records by their labels. A later volume of the same name is `STACK/NAME`."""
+    records: dict[tuple[str, str], VolumeBackup] = {}
+    for record in sorted(view.volume_backups, key=lambda r: (r.meta.created_ns, r.id)):
+        kind, name = get_subject(record.volume).kind, record.volume
+        if not record.former_scope_id:
+            records[kind, f"{record.owner}/{name}" if (kind, name) in records else name] = record
+    return records
 
 
 def _count(failure: BackupFailure | None) -> float:

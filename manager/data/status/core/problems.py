@@ -19,6 +19,9 @@ from manager.state.objects.backup import (
     VolumeBackup,
 )
 from manager.state.objects.volume_operation import STALL_MINUTES, VolumeOperation
+from manager.state.queries.volume_ids import (
+    list_volume_operations,
+)
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.redaction import hide_in_text
 from skep.api.anonymous_volumes import is_any_anonymous_volume_name
@@ -38,7 +41,8 @@ _BACKUP_KINDS: Final = (VolumeOperationKind.BACKUP, VolumeOperationKind.CLUSTER_
 
 def list_problems(view: View, now_ns: int) -> list[Finding]:
     """Return the problems of the visible backups, repositories and operations."""
-    backups = [f for r in view.volume_backups for f in list_backup_problems(view, r, now_ns)]
+    records = (record for record in view.volume_backups if not record.former_scope_id)
+    backups = [f for r in records for f in list_backup_problems(view, r, now_ns)]
     repositories = [
         f for record in view.backup_repositories for f in _check_repository(view, record, now_ns)
     ]
@@ -54,21 +58,21 @@ def _check_pause(view: View) -> Iterator[Finding]:
         yield get_subject(CLUSTER_STATE).report(Level.ERROR, "backups-paused", message, command)
 
 
-def get_subject(volume: str) -> FindingSubject:
+def get_subject(volume: str, owner: str = "") -> FindingSubject:
     """Return the subject of the findings about a volume's backups, or about the cluster's."""
-    return FindingSubject("cluster" if volume == CLUSTER_STATE else "volume", volume)
+    return FindingSubject("cluster" if volume == CLUSTER_STATE else "volume", volume, stack=owner)
 
 
 def list_backup_problems(view: View, record: VolumeBackup, now_ns: int) -> list[Finding]:
     """Return the problems of a volume's backups and of their trials, errors first."""
-    proofs = check_proof(view, record, get_subject(record.volume), now_ns)
+    proofs = check_proof(view, record, get_subject(record.volume, record.owner), now_ns)
     findings = filter(None, [check_backup(view, record, now_ns), *proofs])
     return sorted(findings, key=lambda finding: finding.Level is not Level.ERROR)
 
 
 def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | None:
     """Return the worst problem of a volume's backups. Without a schedule, it lasts for a day."""
-    subject, last = get_subject(record.volume), record.last_good
+    subject, last = get_subject(record.volume, record.owner), record.last_good
     failure = _drop_cancelled(record.failure)
     is_cluster, due_ns = record.volume == CLUSTER_STATE, compute_backup_due_ns(record)
     back_up = (
@@ -115,7 +119,11 @@ def _compute_deadline_ns(view: View, record: VolumeBackup, due_ns: int) -> int:
         and operation.kind in _BACKUP_KINDS
         and record.volume in (operation.volumes or [CLUSTER_STATE])
         and operation.meta.created_ns <= deadline_ns
-        for operation in (operations.by(volume=record.volume) if record.volume else operations)
+        for operation in (
+            list_volume_operations(view, record.volume, record.owner)
+            if record.volume
+            else operations
+        )
     )
     if not is_running:
         return deadline_ns
@@ -156,7 +164,7 @@ def _report_stuck(operation: VolumeOperation) -> Finding:
     message += f": {hide_in_text(operation.message)}" if operation.message else ""
     is_installing = operation.is_irreversible and operation.phase is VolumeOperationPhase.FINISHING
     command = "skep volume " + ("operations" if is_installing else f"cancel {operation.id[:12]}")
-    subject = get_subject(next(iter(operation.volumes), CLUSTER_STATE))
+    subject = get_subject(next(iter(operation.volumes), CLUSTER_STATE), operation.owner)
     return subject.report(Level.ERROR, "operation-stuck", message, command)
 
 
@@ -168,7 +176,7 @@ def _is_stalled_backup(operation: VolumeOperation) -> bool:
 def _report_stalled(operation: VolumeOperation) -> Finding:
     message = f"its backup has made no progress for over {STALL_MINUTES} minutes: "
     message += hide_in_text(operation.message)
-    subject = get_subject(operation.volumes[0])
+    subject = get_subject(operation.volumes[0], operation.owner)
     return subject.report(Level.WARNING, "backup-stalled", message, "skep volume operations")
 
 

@@ -52,6 +52,12 @@ def compute_key(finding: Finding) -> str:
         topic = finding.Message.partition(": ")[0]
     elif topic in _FAMILIES.get(finding.Kind, ()):
         topic = ""
+    if (
+        finding.Kind == "volume"
+        and finding.Stack
+        and not finding.Name.startswith(f"{finding.Stack}_")
+    ):
+        topic += f"/{finding.Stack}"  # another scope may use the name too
     return f"{finding.Kind}/{finding.Name}/{topic}"
 
 

@@ -23,6 +23,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from skep.api.labels.table.notifications import ALERT_RECEIVER
+from skep.api.types.overview import Finding
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 _LABELS: Final = (ALERT_RECEIVER.address, ALERT_RECEIVER.secret, ALERT_RECEIVER.format)
@@ -52,9 +53,10 @@ class WebhookRouter:
         if self._ids:
             self._add_volumes(view)
 
-    def route(self, kind: str, name: str) -> set[str]:
-        """Return the ids of the webhooks that hear of an object's problems."""
-        return self._ids.get((kind, name), self._default)
+    def route(self, finding: Finding) -> set[str]:
+        """Return the ids of the webhooks that hear of a problem."""
+        name = f"{finding.Stack}/{finding.Name}" if finding.Kind == "volume" else finding.Name
+        return self._ids.get((finding.Kind, name), self._default)
 
     def _add(self, view: View, service: Service) -> None:
         ids = self._ids["service", service.spec.Name]  # stays empty if the label is `off`
@@ -73,7 +75,8 @@ class WebhookRouter:
         for volume, mounts in group_by_volume(view, iter_labelled_mounts(view)).items():
             for mount in select_own_mounts(view, volume, mounts):
                 if ("service", mount.spec.Name) in self._ids:
-                    self._ids["volume", volume.name] |= self._ids["service", mount.spec.Name]
+                    ids = self._ids["service", mount.spec.Name]
+                    self._ids["volume", f"{volume.owner}/{volume.name}"] |= ids
 
 
 def iter_subscribers(view: View) -> Iterator[Service]:

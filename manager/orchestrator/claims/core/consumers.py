@@ -24,6 +24,9 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
+from manager.state.queries.volume_ids import (
+    list_volume_copies,
+)
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.behavior_changes import VOLUME_HOMES
 from skep.api.types.node_volumes import VolumeStorage
@@ -134,7 +137,7 @@ def needs_claim(state: State, consumer: VolumeConsumer, mount: DataMount) -> boo
     return (
         consumer.has_auto_claims
         and mount.is_written
-        and not is_on_shared_storage(state, mount.source)
+        and not is_on_shared_storage(state, mount.source, consumer.stack)
     )
 
 
@@ -158,9 +161,9 @@ def is_volume_protected(state: State, service: Service, volume: str, slot: int =
     return needs_claim(state, consumer, mount) or bool(find_mount_claims(state, consumer, mount))
 
 
-def is_on_shared_storage(state: State, volume: str) -> bool:
+def is_on_shared_storage(state: State, volume: str, stack: str) -> bool:
     """Return whether every node that has a volume reports that it is on shared storage."""
-    copies = state.unfiltered.node_volumes.by(volume=volume)
+    copies = list_volume_copies(state, volume, stack)
     return bool(copies) and all(copy.storage == VolumeStorage.SHARED for copy in copies)
 
 

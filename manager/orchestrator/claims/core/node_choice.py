@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
+from manager.orchestrator.claims.core.mounts import DataKind
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.view import ServiceView
 from manager.scheduler.core.node_info import NodeInfo
@@ -23,6 +24,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.node_status import assume_registered
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.targets import is_live_task
+from manager.state.queries.volume_ids import find_namesake_nodes
 from skep.api.types.tasks import TaskState
 
 _MAX_SIMULATED_TASKS: Final = 1000
@@ -73,9 +75,21 @@ def choose_group_node(
     preferred_ids:  node ids, best first; the last id is the scheduler's choice.
     """
     ranks = {node_id: preferred_ids.index(node_id) for node_id in preferred_ids}
+    avoided_ids = {
+        node_id
+        for consumer in group
+        for node_id in find_namesake_nodes(
+            state, (m.source for m in consumer.mounts if m.kind is DataKind.VOLUME), consumer.stack
+        )
+    }
     nodes = sorted(
         list_suitable_nodes(state, group),
-        key=lambda n: (ranks.get(n.id, len(preferred_ids)), state.tasks.count(node=n.id), n.id),
+        key=lambda n: (
+            n.id in avoided_ids,
+            ranks.get(n.id, len(preferred_ids)),
+            state.tasks.count(node=n.id),
+            n.id,
+        ),
     )
     best = next(iter_nodes_with_capacity(state, group, nodes), nodes[0] if nodes else None)
     return preferred_ids[-1] if best is None else best.id

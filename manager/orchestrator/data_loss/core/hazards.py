@@ -25,6 +25,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.scopes import may_use_volume
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.overview import Finding, FindingLevel
 
@@ -55,7 +56,12 @@ def list_risks(state: View | Transaction, services: Sequence[Service]) -> list[H
 def list_service_hazards(state: View | Transaction, service: Service) -> list[Hazard]:
     """Return one service's volume hazards, including hazards from sharing its volumes."""
     names = {mount.name for mount in list_exposed_mounts(state, service)}
-    sharing = {other.id: other for name in sorted(names) for other in state.services.by(mount=name)}
+    sharing = {
+        other.id: other
+        for name in sorted(names)
+        for other in state.services.by(mount=name)
+        if _may_share(state, name, service, other)
+    }
     sharing_hazards = _iter_shared_volume_hazards(state, sharing.values(), names)
     own_hazard = find_stranded_data(state, service) or _find_unpinned_volume_hazard(state, service)
     return [*filter(None, [own_hazard]), *sharing_hazards]
@@ -213,13 +219,21 @@ def _iter_shared_volume_hazards(
             if mount.is_writable and (names is None or mount.name in names):
                 writers.setdefault(mount.name, service)
     for name, writer in writers.items():
-        sharing = consumers[name]
+        sharing = {
+            key: s for key, s in consumers[name].items() if _may_share(state, name, writer, s)
+        }
         if len(sharing) < 2:
             continue
         sole_node_ids = {find_sole_eligible_node(state, service) for service in sharing.values()}
         if None in sole_node_ids or len(sole_node_ids) > 1:
             message = _describe_shared_volume(state, name, [*sharing.values()])
             yield build_hazard(state, writer, message)
+
+
+def _may_share(state: View | Transaction, name: str, first: Service, second: Service) -> bool:
+    """Return False for the services of two scopes that each have their own volume of a name."""
+    stack, other = get_owner(first), get_owner(second)
+    return may_use_volume(state, stack, name, other) or may_use_volume(state, other, name, stack)
 
 
 def _describe_shared_volume(

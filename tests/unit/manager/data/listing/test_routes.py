@@ -263,7 +263,7 @@ async def test_removal_deletes_nothing_of_a_volume_that_is_needed_or_out_of_reac
         case "down":
             await swarm.set_node("w2", NodeState.DOWN)
         case "old":
-            await swarm.set_node("w2", version=2)  # old
+            await swarm.set_node("w2", version=3)
 
     assert await remove(swarm) == (409, *UNCHANGED)
 

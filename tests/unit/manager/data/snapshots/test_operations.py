@@ -105,6 +105,8 @@ def test_volume_can_be_restored_after_the_policy_is_removed(shop):
     shop.set_scopes()
 
     assert shop.choose("root") == shop.first
+    with pytest.raises(Conflict, match="still mounts"):
+        shop.forget(Stack="shop")
 
 
 def test_new_scope_sees_no_earlier_record_or_operation(shop):

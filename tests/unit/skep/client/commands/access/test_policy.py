@@ -1,6 +1,8 @@
-"""`skep scope ls`, against a scripted daemon."""
+"""`skep scope ls` and `skep access apply`, against a scripted daemon."""
 
 from __future__ import annotations
+
+import io
 
 import pytest
 
@@ -24,3 +26,24 @@ def test_memory_is_written_as_a_quota_is(capsys, used_bytes, quota, expected):
     assert run_scripted([(200, [status])], "scope", "ls") == 0
 
     assert capsys.readouterr().out.splitlines()[1].split()[4] == expected
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "answer", "is_applied"),
+    [(True, "y", True), (True, "", False), (False, "", True)],
+)
+def test_handover_needs_consent_at_a_terminal(
+    capsys, monkeypatch, tmp_path, is_terminal, answer, is_applied
+):
+    (file := tmp_path / "access.yaml").write_text("scopes: {news: {}}")
+    stdin = io.StringIO(answer)
+    stdin.isatty = lambda: is_terminal
+    monkeypatch.setattr("sys.stdin", stdin)
+    responses = [(200, {"Handovers": ["news gets rows"]})] * is_terminal
+    responses += [(200, {"Changes": ["+ scope news"]})] * is_applied
+
+    exit_code = run_scripted(responses, "access", "apply", str(file))
+
+    output = capsys.readouterr()
+    assert (exit_code == 0, "+ scope news" in output.out) == (is_applied, is_applied)
+    assert ("news gets rows" in output.err) == is_terminal
