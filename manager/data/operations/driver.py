@@ -143,6 +143,9 @@ class Driver:
         """Add to the transaction that follows `finish`, before it moves the operation's claims."""
         return operation
 
+    async def confirm_start(self, run: OperationRun) -> None:
+        """Bring the view up to date once the tasks seem to run. They are then judged again."""
+
     def on_failed_start(
         self, tx: Transaction, operation: VolumeOperation, cause: str
     ) -> VolumeOperation:

@@ -126,6 +126,8 @@ class Runner:
             if fallback and fallback.broken_slots:
                 await run.wait_while(partial(explain, fallback.broken_slots), _START_TIMEOUT_S)
             await run.wait_while(partial(explain, ()), _START_TIMEOUT_S)
+            await self._driver.confirm_start(run)
+            await run.wait_while(partial(explain, ()), _START_TIMEOUT_S)
         except Conflict as error:
             change = partial(self._driver.on_failed_start, cause=error.message)
             if (await run.update(change)).phase is Phase.STARTING:

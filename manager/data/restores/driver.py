@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
@@ -29,6 +30,7 @@ from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from skep.api.types.volume_steps import (
     CheckInstall,
+    DiscardStaging,
     InstallVolume,
     KeptCopy,
     RetireVolume,
@@ -82,6 +84,14 @@ class RestoreDriver(Driver):
             return replace(operation, notes=[note for note in operation.notes if note not in stale])
         record_points(tx, operation)
         return settle_claims(tx, operation)
+
+    async def confirm_start(self, run: OperationRun) -> None:
+        """Wait for the node and for the log, since either may hold back the report of a crash."""
+        with suppress(StepFailed):  # any answer will do, and this step has no effect by now
+            await run.step(
+                run.operation.target_node_id, DiscardStaging(OperationID=run.id), StepDone
+            )
+        await run.report("confirming the result")
 
     def on_failed_start(
         self, tx: Transaction, operation: VolumeOperation, cause: str

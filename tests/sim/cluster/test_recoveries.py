@@ -1,10 +1,14 @@
 """A recovery returns to the data that the operator has last chosen."""
 
+import asyncio
+
 import pytest
 
+from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.ledger import Ledger
+from tests.sim.cluster.ledger import LEDGER, Ledger
 from tests.sim.cluster.oracle import Oracle
+from tests.sim.cluster.world import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -47,3 +51,19 @@ async def test_restore_that_was_rolled_back_leaves_the_earlier_choice(cluster):
 
     assert await ledger.lose_node()
     assert ledger.data[:-1] == [1]
+
+
+@pytest.mark.parametrize("fault", ["hung disk", "isolate", "kill daemon"])
+@simulated()
+async def test_late_report_of_a_crash_still_causes_the_rollback(cluster, fault):
+    ledger = await install(cluster)
+    before = cluster.list_running(LEDGER)
+    restore = asyncio.create_task(ledger.restore_damaged())
+    assert await wait_until(lambda: cluster.list_running(LEDGER) not in ([], before), 60, 0.05)
+    await asyncio.sleep(0.2)
+
+    [(home, _)] = cluster.list_running(LEDGER)
+    await FAULTS[fault](cluster, cluster.leader if fault == "hung disk" else home, 3)
+    await restore
+
+    assert ledger.data == [1, 2, 3, 4]

@@ -76,7 +76,8 @@ def _judge(
 ) -> PrunedCopy:
     reason = _find_need(view, answers, group) or _explain_unproven(view, group, copy, now_ns)
     if not reason and may_have_own_writes(copy.Name) and copy.Name not in request.Volumes:
-        reason = f"it may have writes that the restored {group.name} lacks"
+        state = "restored" if CopyKind.LOST.matches(copy.Name) else "present"
+        reason = f"it may have writes that the {state} {group.name} lacks"
         reason += "" if request.Force else "; name this copy to delete it"
     return PrunedCopy(
         ID=node_volume_id(copy.NodeID, copy.Name),

@@ -15,6 +15,7 @@ from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.reasons.tasks import TaskReason
+from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.times import SECOND_NS
@@ -82,12 +83,12 @@ def is_stable(task: Task, now_ns: int) -> bool:
 
 
 def list_broken_slots(state: State, operation: VolumeOperation, now_ns: int) -> list[str]:
-    """Return the replicas that are known not to work. One that merely starts is not among them."""
+    """Return the replicas that are known not to work. A start or a single crash is no proof."""
     return [
         name
         for name, tasks in group_replicas(list_tasks(state, operation)).items()
         if not any(is_stable(task, now_ns) for task in tasks)
-        and (is_finished(tasks[-1], now_ns) or any(task.status.Err for task in tasks[-2:]))
+        and (is_finished(tasks[-1], now_ns) or _keeps_failing(tasks))
     ]
 
 
@@ -99,6 +100,12 @@ def explain_trials(state: State, operation: VolumeOperation) -> str:
         for other in others
     )
     return "waits for a trial restore to free the disk" if has_trial else ""
+
+
+def _keeps_failing(tasks: list[Task]) -> bool:
+    ended = [task for task in tasks if task.status.State > TaskState.RUNNING]
+    failed = [t for t in ended[-2:] if t.status.State in (TaskState.FAILED, TaskState.REJECTED)]
+    return len(failed) > 1 or (tasks[-1] not in ended and bool(tasks[-1].status.Err))
 
 
 def assess_start(
@@ -113,6 +120,9 @@ def assess_start(
     worst = max(
         waits, key=lambda wait: (wait.has_failed, bool(wait.reason)), default=StartProgress()
     )
+    target = state.nodes.get(operation.target_node_id)
+    if waits and not worst.reason and target and target.status.State != NodeState.READY:
+        worst = StartProgress(f"waits for a report from {target.display_name}")
     # An operation that waited for a lost node would block the recovery of its volumes.
     if worst.reason and (loss := _explain_lost_target(state, operation)):
         return StartProgress(loss, has_failed=True)

@@ -8,7 +8,7 @@ from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.tasks import RestartCondition, RestartPolicy
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from tests.unit.manager.data.restores.world import find_other
+from tests.unit.manager.data.restores.world import FETCH_S, find_other
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
 NAMES = ["shop_pg", "shop_wal"]
@@ -142,3 +142,13 @@ def test_prune_spares_the_old_data_until_the_service_is_healthy(world, home):
     world.wait(120)
 
     assert judge_copies(world, home) == {CopyOutcome.REMOVABLE}
+
+
+def test_single_crash_before_the_stop_does_not_prevent_the_rollback(world, home):
+    plan = world.start_restore("shop_pg", Replace=True)
+    world.wait(2 * FETCH_S - 1)
+    world.crash("db")
+
+    world.finish(plan)
+
+    assert world.read(home) == OLD | FAILED
