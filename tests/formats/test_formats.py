@@ -45,6 +45,8 @@ VERSIONS: Mapping[str, int] = {
 REGISTERED_FIELDS = {"cluster state": additions.FIELDS, "node messages": wire_version.ADDED_FIELDS}
 # Each release adds its own level to these, which is stored only once all managers run that release.
 LEVEL_ENUMS = {"CompatibilityLevel", "StackDefaults"}
+# These values are stored only together with a registered field, which keeps them from old managers.
+GUARDED_VALUES = {"VolumeOperationKind": {"trial"}}
 
 ENGINE_DB_VERSION_1 = """
 CREATE TABLE schema (version INTEGER NOT NULL);
@@ -99,6 +101,9 @@ def test_released_fields_keep_their_names_and_types(release: Path, name: str) ->
         levels = map(CompatibilityLevel, now[enum].split())
         newest = get_newest_level(release.stem)
         now[enum] = " ".join(level for level in levels if not newest.is_below(level))
+    for enum in GUARDED_VALUES.keys() & before.keys():
+        added = GUARDED_VALUES[enum] - {*before[enum].split()}
+        now[enum] = " ".join(value for value in now[enum].split() if value not in added)
 
     assert {field: kind for field, kind in before.items() if now.get(field) != kind} == {}
 

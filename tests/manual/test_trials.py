@@ -59,7 +59,7 @@ def test_trial_proves_the_backup_and_leaves_production_as_it_was(manager):
 
 
 def test_task_has_only_loopback_and_a_failed_query_is_an_error_of_the_status(manager):
-    facts = "$(ip -o link | grep -c UP) $(cat /proc/1/oom_score_adj) $(grep -w db /etc/hosts)"
+    facts = "$(ip -o link | grep -c UP) $(cat /proc/1/oom_score_adj) $(grep -w db$ /etc/hosts)"
     label(manager, f"skep.backup.query=echo facts: {facts}; exit 4")
 
     output = shell.run(manager, "skep volume trial shop_rows", exit_code=1, timeout_s=300)

@@ -4,12 +4,14 @@ import pytest
 
 from manager.data.operations.queries import list_operations
 from manager.data.restores.restore import restore_volume
+from manager.state.core.additions import FIELDS
 from skep.api.errors import NotFound
 from skep.api.types import volume_steps as steps
 from skep.api.types.containers import Mount
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.restores import VolumeRestoreRequest
 from skep.api.types.tasks import TaskState
+from skep.api.wire_version import compute_min_version
 from tests.unit.manager.data.backups.world import volume
 from tests.unit.manager.orchestrator.claims.world import app
 
@@ -213,3 +215,11 @@ def test_only_clients_that_ask_for_trials_get_them_listed(world):
 
     assert [status.Kind for status in list_operations(world.env)] == ["backup"]
     assert list_operations(world.env, has_trials=True)[-1].Volumes == ["shop_rows"]
+
+
+def test_trial_is_not_stored_in_a_schema_that_lacks_its_kind(world):
+    world.run()
+
+    world.start_trial()
+
+    assert compute_min_version(world.trials[0], FIELDS) == 5
