@@ -48,9 +48,9 @@ MYSQL_SETTINGS = {
 }
 
 
-def configure(name, page="backup-recipes.md", environment=(), **fields):
+def configure(recipe, environment=(), **fields):
     """Return a recipe whose service has more settings."""
-    compose = yaml.safe_load(example(page, name))
+    compose = yaml.safe_load(recipe)
     compose["services"]["db"].update(fields)
     compose["services"]["db"].setdefault("environment", {}).update(environment)
     return compose
@@ -58,8 +58,7 @@ def configure(name, page="backup-recipes.md", environment=(), **fields):
 
 def configure_postgres_with_wal_volume():
     compose = configure(
-        "postgres",
-        "database.md",
+        example("database.md", "postgres"),
         command="postgres -c password_encryption=md5 -c 'cluster_name=the shop'",
         volumes=["rows:/var/lib/postgresql/data", "wal:/var/lib/postgresql"],
         environment={
@@ -74,17 +73,17 @@ def configure_postgres_with_wal_volume():
 
 
 RECIPES = {
-    "postgres": (configure("postgres", "database.md"), PSQL, SQL),
+    "postgres": (configure(example("database.md", "postgres")), PSQL, SQL),
     "postgres-wal": (configure_postgres_with_wal_volume(), PSQL, SWEDISH),
-    "mysql": (configure("mysql", **MYSQL_SETTINGS), MYSQL, LARGE_ROW),
+    "mysql": (configure(example("backup-recipes.md", "mysql"), **MYSQL_SETTINGS), MYSQL, LARGE_ROW),
     "mariadb": (
-        configure("mariadb", **MYSQL_SETTINGS),
+        configure(example("backup-recipes.md", "mariadb"), **MYSQL_SETTINGS),
         MYSQL.replace("mysql", "mariadb"),
         LARGE_ROW,
     ),
     "mongo": (
         configure(
-            "mongo",
+            example("backup-recipes.md", "mongo"),
             command="--auth --directoryperdb --wiredTigerCacheSizeGB=0.25",
             environment={"MONGO_INITDB_ROOT_USERNAME": "boss"},
         ),
@@ -93,7 +92,7 @@ RECIPES = {
     ),
     "redis": (
         configure(
-            "redis",
+            example("backup-recipes.md", "redis"),
             command=f"--appendonly yes --appenddirname log --databases 32 --requirepass {PASSWORD}",
             environment={"REDISCLI_AUTH": PASSWORD},
         ),
@@ -101,11 +100,17 @@ RECIPES = {
         REDIS,
     ),
     "redis-hook": (
-        configure("redis-hook", command="--dbfilename shop.rdb"),
+        configure(example("backup-recipes.md", "redis-hook"), command="--dbfilename shop.rdb"),
         "redis-cli -e $1",
         REDIS,
     ),
-    "sqlite": (configure("sqlite", healthcheck={"test": "true", "interval": "1s"}), SQLITE, SQL),
+    "sqlite": (
+        configure(
+            example("backup-recipes.md", "sqlite"), healthcheck={"test": "true", "interval": "1s"}
+        ),
+        SQLITE,
+        SQL,
+    ),
 }
 
 
