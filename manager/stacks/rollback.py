@@ -36,9 +36,7 @@ from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.stacks import find_latest, list_revisions, list_services
-from manager.state.queries.volume_ids import (
-    VolumeID,
-)
+from manager.state.queries.volume_ids import VolumeID
 from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED

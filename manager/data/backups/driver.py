@@ -19,13 +19,9 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.data_owners import (
-    get_scope_tag,
-)
+from manager.state.queries.data_owners import get_scope_tag
 from manager.state.queries.node_release import has_engine_0_5
-from manager.state.queries.volume_ids import (
-    find_backup_record,
-)
+from manager.state.queries.volume_ids import find_backup_record
 from manager.state.refs import get_cluster
 from skep.api.types.volume_steps import (
     SNAPSHOT_LISTING,

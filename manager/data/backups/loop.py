@@ -31,9 +31,7 @@ from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.node import NodeVolume
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.volume_ids import (
-    VolumeID,
-)
+from manager.state.queries.volume_ids import VolumeID
 from manager.state.queries.volume_operations import are_backups_paused
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.ids import new_object_id

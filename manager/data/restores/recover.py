@@ -31,10 +31,7 @@ from manager.state.core.tables import NODES
 from manager.state.objects.node import Node
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import is_down_but_serving
-from manager.state.queries.volume_ids import (
-    VolumeID,
-    find_backup_record,
-)
+from manager.state.queries.volume_ids import VolumeID, find_backup_record
 from manager.state.refs import resolve
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError

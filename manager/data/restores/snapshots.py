@@ -27,9 +27,7 @@ from manager.routing.env import ClusterEnv
 from manager.scheduler.core.scopes import may_run_on
 from manager.services.core.backup_settings import find_backup_settings, list_backup_settings
 from manager.state.objects.node import Node
-from manager.state.queries.data_owners import (
-    get_scope_id,
-)
+from manager.state.queries.data_owners import get_scope_id
 from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.scopes import find_stack_scope

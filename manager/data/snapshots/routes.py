@@ -22,7 +22,6 @@ router = APIRouter()
     "/cluster/volume-snapshots/hand-over",
     openapi_extra=describe(
         SelectedSnapshots,
-        request=SnapshotSelection,
         query={"to": (str, "The scope that gets them.")},
     ),
 )
@@ -39,7 +38,7 @@ async def post_snapshot_handover(
 
 @router.post(
     "/cluster/volume-snapshots/forget",
-    openapi_extra=describe(SelectedSnapshots, request=SnapshotSelection),
+    openapi_extra=describe(SelectedSnapshots),
 )
 async def post_snapshot_deletion(
     request: Request, env: Cluster, selection: Selection

@@ -34,9 +34,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.targets import is_live_task
-from manager.state.queries.volume_ids import (
-    list_volume_claims,
-)
+from manager.state.queries.volume_ids import list_volume_claims
 from manager.state.queries.volume_operations import VolumeBusy, list_claim_operations
 from manager.state.refs import resolve
 from skep.api.access.rights import Rights

@@ -20,11 +20,7 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
-from manager.state.queries.volume_ids import (
-    VolumeID,
-    find_volume_owner,
-    list_volume_claims,
-)
+from manager.state.queries.volume_ids import VolumeID, find_volume_owner, list_volume_claims
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.behavior_changes import TRIAL_RESTORES
 from skep.api.cluster_errors import InvalidSpec

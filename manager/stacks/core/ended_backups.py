@@ -6,10 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from manager.services.core.backup_settings import BackupSettings, list_backup_settings
 from manager.state.core.transaction import Transaction
-from manager.state.queries.volume_ids import (
-    VolumeID,
-    is_same_volume,
-)
+from manager.state.queries.volume_ids import VolumeID, is_same_volume
 from skep.api.labels.table.backups import BACKUP_ON_DEPLOY, BACKUP_SCHEDULE
 from skep.api.types.hazards import Hazard, HazardKind
 

@@ -29,10 +29,7 @@ from manager.services.core.backup_settings import (
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.volume_ids import (
-    find_backup_record,
-    list_volume_operations,
-)
+from manager.state.queries.volume_ids import find_backup_record, list_volume_operations
 from skep.api.errors import SkepError
 from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.volume_operations import VolumeOperationKind as Kind

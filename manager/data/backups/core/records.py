@@ -16,11 +16,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import CLUSTER_STATE, GoodBackup, VolumeBackup, backup_record_id
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.secret_versions import find_secret
-from manager.state.queries.volume_ids import (
-    VolumeID,
-    find_backup_record,
-    list_volume_copies,
-)
+from manager.state.queries.volume_ids import VolumeID, find_backup_record, list_volume_copies
 
 
 def record_success(

@@ -18,9 +18,7 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.data_owners import (
-    is_left_behind,
-)
+from manager.state.queries.data_owners import is_left_behind
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import Snapshot

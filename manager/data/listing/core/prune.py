@@ -18,9 +18,7 @@ from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
-from manager.state.queries.volume_ids import (
-    list_volume_operations,
-)
+from manager.state.queries.volume_ids import list_volume_operations
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, ListedCopy, PrunedCopy
 from skep.api.types.volume_operations import VolumeOperationPhase

@@ -20,9 +20,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import may_use_volume
-from manager.state.queries.volume_ids import (
-    find_backup_record,
-)
+from manager.state.queries.volume_ids import find_backup_record
 from skep.api.filters import Filters
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.volume_listing import ListedCopy, ListedVolume, MeasuredVolume

@@ -19,9 +19,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.secret_versions import find_secret
-from manager.state.queries.volume_ids import (
-    find_backup_record,
-)
+from manager.state.queries.volume_ids import find_backup_record
 from skep.api.access.rights import Requirement, Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.backup_repository import RepositoryKind, parse_location, parse_repository

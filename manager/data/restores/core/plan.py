@@ -29,9 +29,7 @@ from manager.state.objects.node import Node, NodeVolume, node_volume_id
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_down_but_serving, is_up
-from manager.state.queries.volume_ids import (
-    list_volume_copies,
-)
+from manager.state.queries.volume_ids import list_volume_copies
 from manager.state.queries.volume_operations import VolumeBusy
 from manager.state.refs import resolve
 from skep.api.access.rights import Rights

@@ -29,9 +29,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import has_volume_access, may_use_volume
-from manager.state.queries.volume_ids import (
-    find_backup_record,
-)
+from manager.state.queries.volume_ids import find_backup_record
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict

@@ -18,10 +18,7 @@ from manager.state.queries.data_owners import (
     is_left_behind,
     is_snapshot_of,
 )
-from manager.state.queries.volume_ids import (
-    VolumeID,
-    find_backup_record,
-)
+from manager.state.queries.volume_ids import VolumeID, find_backup_record
 from manager.state.refs import get_cluster
 from skep.api.access.operation import Action
 from skep.api.access.rights import Rights

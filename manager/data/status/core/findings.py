@@ -19,10 +19,7 @@ from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
-from manager.state.queries.volume_ids import (
-    VolumeID,
-    find_volume_owner,
-)
+from manager.state.queries.volume_ids import VolumeID, find_volume_owner
 from skep.api.behavior_changes import BACKUP_ADVICE
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.types.overview import Finding, StatusAdvice

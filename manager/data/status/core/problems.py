@@ -19,9 +19,7 @@ from manager.state.objects.backup import (
     VolumeBackup,
 )
 from manager.state.objects.volume_operation import STALL_MINUTES, VolumeOperation
-from manager.state.queries.volume_ids import (
-    list_volume_operations,
-)
+from manager.state.queries.volume_ids import list_volume_operations
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.redaction import hide_in_text
 from skep.api.anonymous_volumes import is_any_anonymous_volume_name

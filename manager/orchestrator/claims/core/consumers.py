@@ -24,9 +24,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
-from manager.state.queries.volume_ids import (
-    list_volume_copies,
-)
+from manager.state.queries.volume_ids import list_volume_copies
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.behavior_changes import VOLUME_HOMES
 from skep.api.types.node_volumes import VolumeStorage

@@ -38,9 +38,7 @@ from manager.state.queries.node_status import (
     is_up,
 )
 from manager.state.queries.targets import is_live_task, is_target
-from manager.state.queries.volume_ids import (
-    find_backup_record,
-)
+from manager.state.queries.volume_ids import find_backup_record
 from manager.state.queries.volume_operations import find_hold
 from skep.api.types.claims import describe_data
 from skep.api.types.nodes import NodeAvailability, NodeState

@@ -206,7 +206,7 @@ async def test_write_is_in_the_file_when_its_response_arrives(server: Server) ->
         "Version": 1, "ID": "", "Time": "", "User": "unix:root", "Credential": "unix-user",
         "CredentialID": "", "From": "host", "Node": os.uname().nodename,
         "Operation": "RolloutControl", "Verb": "control", "Kind": "rollout", "Object": "web",
-        "ObjectID": "id-of-web", "Stack": "shop", "Details": {"command": "promote"},
+        "ObjectID": "id-of-web", "Stack": "shop", "ScopeID": "shop", "Details": {"command": "promote"},
         "Result": "succeeded", "Status": 204, "Error": "",
     }  # fmt: skip
     modes = [
