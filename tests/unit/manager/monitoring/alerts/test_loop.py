@@ -280,7 +280,8 @@ def test_service_with_its_own_webhook_gets_only_its_own_problems(cluster):
     cluster.create("shop_web", labels)
     cluster.create("noisy", {"skep.notify": "off"})
     own = [finding(name="shop_db"), finding(name="shop_web")]
-    own += [finding("rollback-failed", "shop", "stack"), finding("backup-late", "data-1", "volume")]
+    own += [finding("rollback-failed", "shop", "stack")]
+    own += [replace(finding("backup-late", "data-1", "volume"), Stack="shop")]
     others = [finding(name="blog"), finding("node-down", "shop_web", "node")]
 
     cluster.show(*own, *others, finding(name="noisy"))

@@ -206,8 +206,8 @@ async def test_write_is_in_the_file_when_its_response_arrives(server: Server) ->
         "Version": 1, "ID": "", "Time": "", "User": "unix:root", "Credential": "unix-user",
         "CredentialID": "", "From": "host", "Node": os.uname().nodename,
         "Operation": "RolloutControl", "Verb": "control", "Kind": "rollout", "Object": "web",
-        "ObjectID": "id-of-web", "Stack": "shop", "ScopeID": "shop", "Details": {"command": "promote"},
-        "Result": "succeeded", "Status": 204, "Error": "",
+        "ObjectID": "id-of-web", "Stack": "shop", "ScopeID": "shop",
+        "Details": {"command": "promote"}, "Result": "succeeded", "Status": 204, "Error": "",
     }  # fmt: skip
     modes = [
         path.stat().st_mode & 0o777 for path in (server.directory, *server.directory.iterdir())
