@@ -20,11 +20,16 @@ from engine.volumes.record import VolumeRecord, format_created
 from engine.volumes.recovery import save_note
 from engine.volumes.staging import check_not_mounted, get_plain_volume
 from skep.api.errors import Conflict, SkepError
-from skep.api.labels.table.services import VOLUME_CLAIM, VOLUME_COPY_OF, VOLUME_STAGING
+from skep.api.labels.table.services import (
+    VOLUME_BACKGROUND,
+    VOLUME_CLAIM,
+    VOLUME_COPY_OF,
+    VOLUME_STAGING,
+)
 from skep.api.types.volume_steps import VolumeDefinition
 from skep.process.tasks import run_to_completion
 
-_MARKS = (VOLUME_STAGING.name, VOLUME_COPY_OF.name, ANONYMOUS_LABEL)
+_MARKS = (VOLUME_STAGING.name, VOLUME_BACKGROUND.name, VOLUME_COPY_OF.name, ANONYMOUS_LABEL)
 
 
 async def install(

@@ -7,7 +7,12 @@ from typing import Final, Literal
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import PermissionDenied
 from skep.api.labels.table.privileges import SOCKETS
-from skep.api.labels.table.services import VOLUME_CLAIM, VOLUME_COPY_OF, VOLUME_STAGING
+from skep.api.labels.table.services import (
+    VOLUME_BACKGROUND,
+    VOLUME_CLAIM,
+    VOLUME_COPY_OF,
+    VOLUME_STAGING,
+)
 from skep.api.types.access import AccessScope
 
 ListedKind = Literal["network", "volume", "secret", "config"]
@@ -19,6 +24,7 @@ _RESERVED_LABEL_PREFIXES: Final = (
     VOLUME_CLAIM.name,
     VOLUME_COPY_OF.name,
     VOLUME_STAGING.name,
+    VOLUME_BACKGROUND.name,
     SOCKETS.prefix,
 )
 
