@@ -317,6 +317,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "DiscreteGenericResource": classify("Kind"),
     },
     "skep.api.types.restores": {
+        "SnapshotSelection": classify("Stack Volume Scope Repository IDs"),
         "SnapshotStatus": classify("ID Time Volume Stack Scope Repository Cluster SetVolumes"),
         "SnapshotList": classify(Failures=MESSAGE),
         "PlannedVolume": classify("Name Copy LoadedBy Replaces"),
