@@ -32,9 +32,10 @@ class ClaimedVolumeMissing(NotFound):
     def __init__(self, source: str, claim: str, *, may_have_backup: bool = False) -> None:
         kind = "folder" if source.startswith("/") else "volume"
         how = f" with `skep volume restore {source}`" * (may_have_backup and kind == "volume")
+        group = "volume" if may_have_backup else "claim"
         super().__init__(
             f"the {kind} {source} is missing on this node: restore it{how}, or use "
-            f"`skep volume release {claim}` to start with an empty {kind}"
+            f"`skep {group} release {claim}` to start with an empty {kind}"
         )
 
 

@@ -850,6 +850,11 @@ STOPPED_VOLUME_SETS: Final = _corrected_in_0_5(
     "stops for each volume's backup, and for each volume's restore",
     "stops once for the backup of all, and `skep volume restore --replace` takes all",
 )
+HOME_ADVICE: Final = _corrected_in_0_5(
+    "the advice in messages about a volume's home",
+    "names the commands of `skep claim`",
+    "mostly names their forms under `skep volume`; both work",
+)
 TRIAL_RESTORES: Final = BehaviorChange(
     "a volume with scheduled backups",
     "gets trial restores only with the label `skep.backup.trial`",

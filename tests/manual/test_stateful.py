@@ -107,7 +107,7 @@ def test_slot_waits_for_a_node_that_left_and_joined_again(swarm, manager) -> Non
     wait_for_node_state(manager, host, "Down")
     manager.docker("node", "rm", old_node_id)
     join(host, manager, "worker")
-    wait_for_reason(manager, "db.1", "has left the swarm: use `skep volume set-home db.1 NODE`")
+    wait_for_reason(manager, "db.1", "has left the swarm: use `skep claim move db.1 NODE`")
 
     # After its rejections, the released slot may have started on the same node.
     slots = [name for name in ("db.1", "db.2") if get_claim(manager, name)["NodeID"] == old_node_id]

@@ -119,17 +119,18 @@ def _explain_pinned(
         group_claims = list_group_claims(state, list_colocation_group(state, consumer))
         claims = dedupe_claims([*claims, *group_claims])[:_MAX_CLAIMS_IN_MESSAGE]
     recovery = f"`skep node recover {get_hostname(state, claim)}`" * _has_backup(state, claims)
+    # Keep the 0.3.0 messages for stateful services unchanged, since scripts may match on them.
+    has_only_slot_claims = not consumer.has_auto_claims and not any(c.source for c in claims)
     if node is None:
         names = " ".join(claim.name for claim in claims)
+        group, move = ("claim", "move") if has_only_slot_claims else ("volume", "set-home")
         return (
             f"{message}: use {recovery and f'{recovery} to restore its backups, '}"
-            f"`skep volume set-home {names} NODE` if NODE has the data, "
-            f"or `skep volume release {names}` to start without it"
+            f"`skep {group} {move} {names} NODE` if NODE has the data, "
+            f"or `skep {group} release {names}` to start without it"
         )
     if is_expected_to_reconnect(node) and node.spec.Availability == NodeAvailability.ACTIVE:
         return message  # the node is not known to be lost, so giving up its data is bad advice
-    # Keep the 0.3.0 message for stateful services unchanged, since scripts may match on it.
-    has_only_slot_claims = not consumer.has_auto_claims and not any(c.source for c in claims)
     is_unchanged = has_only_slot_claims and (is_up(node) or not recovery)
     return message if is_unchanged else f"{message}: {suggest_remedy(state, node, claims)}"
 

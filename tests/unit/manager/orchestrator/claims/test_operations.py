@@ -99,10 +99,7 @@ def test_slot_of_a_removed_node_waits_until_its_claim_is_moved(machine, cluster)
     machine.lose_or_regain_node(nodes[1], loses_power=True, pause_s=30)
     cluster.call(remove_node(cluster.env, nodes[1], force=True))
     cluster.wait(30)
-    assert (
-        "has left the swarm: use `skep volume set-home db.1 NODE`"
-        in get_task(cluster, 1).status.Err
-    )
+    assert "has left the swarm: use `skep claim move db.1 NODE`" in get_task(cluster, 1).status.Err
 
     cluster.agents[nodes[2]].disk.volumes.add("data-1")
     cluster.call(move_claim(cluster.env, "db.1", f"host-{nodes[2]}"))
