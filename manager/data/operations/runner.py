@@ -83,7 +83,7 @@ class Runner:
         if run.operation.phase is Phase.FINISHING:
             await self._retry(self._finish)
         await self._retry(self._wait_for_start)
-        if run.operation.phase is Phase.PREPARING:  # it rolls back
+        if run.operation.phase is not Phase.STARTING:  # it rolls back
             await self._advance()
 
     async def _prepare(self) -> None:
