@@ -16,6 +16,7 @@ from skep.api.types.volume_steps import (
     ForgetSnapshots,
     ListSnapshots,
     OpenRepository,
+    PartialSnapshots,
     RepositoryInfo,
     Snapshot,
     StepDone,
@@ -45,6 +46,7 @@ class FakeRepositories:
         self.steps: list[tuple[str, object]] = []
         self.errors: dict[type, str] = {}
         self.overlaps: list[object] = []
+        self.listing_problem = ""
         self.step_s = 1.0
         self.response_s = 0.0
         self.size_bytes = 100
@@ -92,6 +94,8 @@ class FakeRepositories:
         access = step.Repository
         if error := self.errors.get(type(step)):
             return StepEvent(Error=error)
+        if isinstance(step, ListSnapshots) and self.listing_problem and not step.MayBePartial:
+            return StepEvent(Error=self.listing_problem)
         if isinstance(step, OpenRepository) and step.MayCreate and not access.ID:
             self.by_address.setdefault(access.Address, FakeRepository(self._new_id()))
         repository = self.by_address.get(access.Address)
@@ -104,7 +108,9 @@ class FakeRepositories:
             case OpenRepository():
                 return RepositoryInfo(repository.id)
             case ListSnapshots():
-                return [s for s in repository.snapshots if step.Volume in ("", s.Volume)]
+                listed = [s for s in repository.snapshots if step.Volume in ("", s.Volume)]
+                problem = self.listing_problem
+                return PartialSnapshots(listed, problem) if problem else listed
             case ForgetSnapshots():
                 repository.snapshots = [s for s in repository.snapshots if s.ID not in step.IDs]
             case BackUpVolume():

@@ -15,6 +15,7 @@ from manager.state.queries.data_owners import (
 )
 from skep.api.access.grants import NO_POLICY
 from skep.api.types.access import AccessPolicy
+from skep.api.types.volume_operations import VolumeOperationKind
 
 
 def strip_identities(policy: AccessPolicy) -> AccessPolicy:
@@ -67,7 +68,7 @@ def _map_scope_ids(policy: AccessPolicy | None) -> dict[str, str]:
 
 
 def _leave_records(tx: Transaction, former: FormerScope, scope_id: str) -> None:
-    """Hide a stack's backups and ended operations from its new scope, unless it has made them."""
+    """Hide a stack's backups and operations from its new scope, unless it has made them."""
     for record in [record for record in tx.volume_backups if record.owner == former.stack]:
         if record.former_scope_id == scope_id:
             tx.volume_backups.update(replace(record, former_scope_id=""))
@@ -81,5 +82,10 @@ def _leave_records(tx: Transaction, former: FormerScope, scope_id: str) -> None:
                 replace(record, former_scope_id=maker_id, schedule="", scheduled_ns=0, failure=None)
             )
     for operation in tx.volume_operations.by(owner=former.stack):
-        if not operation.is_active:
-            tx.volume_operations.update(replace(operation, former_scope_id=former.scope_id))
+        left = replace(operation, former_scope_id=former.scope_id)
+        if not operation.is_active or operation.is_backed_up:
+            tx.volume_operations.update(left)
+        elif operation.kind in (VolumeOperationKind.BACKUP, VolumeOperationKind.TRIAL):
+            # Its snapshots stay with the former scope, so its result must not count for the new.
+            notes = [*left.notes, f"the stack {former.stack} has changed scopes"]
+            tx.volume_operations.update(replace(left, is_cancelled=True, notes=notes))

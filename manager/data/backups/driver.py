@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from manager.data.backups.core.plan import find_command_container
 from manager.data.backups.core.records import record_failure, record_success
 from manager.data.backups.core.shrinkage import describe_shrinkage
-from manager.data.operations.driver import Driver, OperationRun
+from manager.data.operations.driver import Cancelled, Driver, OperationRun
 from manager.data.operations.steps import StepFailed
 from manager.data.repositories.core.access import Repository, load_repository
 from manager.data.repositories.core.records import get_writer_id
@@ -69,7 +69,9 @@ class BackupDriver(Driver):
 
     def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
         """Record a failure. A whole set counts even if the tasks fail to start again."""
-        for volume in () if operation.is_backed_up else operation.volumes:
+        if operation.is_backed_up or operation.former_scope_id:
+            return
+        for volume in operation.volumes:
             record_failure(
                 tx, volume, operation.owner, operation.message, is_cancelled=operation.is_cancelled
             )
@@ -125,6 +127,8 @@ def _record_snapshots(
     operation: VolumeOperation,
 ) -> VolumeOperation:
     """Store the results of volumes. The last one makes the set their last good backup."""
+    if operation.former_scope_id:
+        raise Cancelled
     notes = [*operation.notes]
     for volume, snapshot in snapshots.items():
         result = GoodBackup(

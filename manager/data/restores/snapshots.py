@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 
 from manager.data.core.locations import UnknownVolume, locate_data, may_list
@@ -66,10 +67,13 @@ async def read_snapshots(
     volume: str,
     action: Action,
     problems: list[str] | None = None,
+    *,
+    has_others: bool = False,
 ) -> list[StoredSnapshot]:
     """Return the snapshots of one volume or of all, on which the user has a right.
 
     problems:  accept a partial listing, and append a message about it here.
+    has_others:  return all volumes' snapshots; `volume` then only chooses the node.
     Errors:  Conflict, with the reason why the repository cannot be read.
     """
     view = env.store.view().unfiltered
@@ -93,7 +97,8 @@ async def read_snapshots(
         for s in snapshots
         if s.Volume
     ]
-    return link_sets(mark_origins(view, select_permitted(view, env.rights, action, stored)), volume)
+    permitted = mark_origins(view, select_permitted(view, env.rights, action, stored))
+    return link_sets(permitted, "" if has_others else volume)
 
 
 async def list_snapshots(
@@ -146,10 +151,10 @@ def _is_known(state: State, volume: str) -> bool:
 
 
 def load_used_repositories(
-    state: State, rights: Rights | Unrestricted, failures: list[str]
+    state: State, rights: Rights | Unrestricted, failures: list[str], more: Iterable[str] = ()
 ) -> list[Repository]:
-    """Return the swarm's repository, and those with the last backups of the user's volumes."""
-    names = {get_swarm_repository_name(state)} - {""}
+    """Return the swarm's repository, the repositories of the user's last backups, and `more`."""
+    names = {get_swarm_repository_name(state), *more} - {""}
     names |= {
         record.last_good.repository
         for record in state.volume_backups

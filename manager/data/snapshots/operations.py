@@ -11,6 +11,7 @@ from manager.data.snapshots.core.changes import (
     hand_over,
     resolve_scope_id,
     select_snapshots,
+    select_with_sets,
     start_forgetting,
 )
 from manager.routing.env import ClusterEnv
@@ -31,7 +32,7 @@ async def hand_over_snapshots(
     def change(tx: Transaction) -> SelectedSnapshots:
         scope_id = resolve_scope_id(tx, scope)
         others = [s for s in snapshots if find_snapshot_scope(tx, s.snapshot) != scope_id]
-        selected = select_snapshots(tx, selection, others)
+        selected = select_with_sets(tx, selection, others)
         listed = [describe_snapshot(tx, stored, tx.now_ns) for stored in selected]
         hand_over(tx, selected, scope_id)
         return SelectedSnapshots(Snapshots=listed)
@@ -59,7 +60,7 @@ async def forget_snapshots(
 async def _read_candidates(
     env: ClusterEnv, open_stream: OpenStream, selection: SnapshotSelection
 ) -> list[StoredSnapshot]:
-    """Read the named repository, or all that are in use. One that cannot be read is an error."""
+    """Read the named repository, or all that the cluster knows. An unreadable one is an error."""
     if selection.Volume:
         check_volume_name(selection.Volume)
     elif not selection.Stack:
@@ -68,11 +69,18 @@ async def _read_candidates(
     if selection.Repository:
         repositories = [find_named_repository(view, env.rights, selection.Repository)]
     else:
-        repositories = load_used_repositories(view, env.rights, failures)
+        # No last backup names a volume's former repository, or that of a failed deletion.
+        known = [record.secret for record in view.backup_repositories]
+        repositories = load_used_repositories(view, env.rights, failures, known)
+    snapshots: list[StoredSnapshot] = []
+    for repository in repositories:
+        try:
+            snapshots += await read_snapshots(
+                env, open_stream, repository, selection.Volume, "delete", has_others=True
+            )
+        except Conflict as error:
+            failures.append(error.message)
     if failures:
-        raise Conflict(f"{failures[0]}; or name one repository with --repository")
-    return [
-        stored
-        for repository in repositories
-        for stored in await read_snapshots(env, open_stream, repository, selection.Volume, "delete")
-    ]
+        advice = "" if selection.Repository else "; or name one repository with --repository"
+        raise Conflict(failures[0] + advice)
+    return snapshots

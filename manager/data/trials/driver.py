@@ -30,12 +30,14 @@ from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_TRIAL_START
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_steps import (
+    SNAPSHOT_LISTING,
     ExaminedTask,
     ExamineTask,
     ListSnapshots,
     MeasureMemory,
-    Snapshot,
+    PartialSnapshots,
 )
+from skep.process.printable import sanitize_line
 from skep.process.tasks import wait_first
 from skep.process.times import DAY_NS
 
@@ -78,8 +80,9 @@ class TrialDriver(Driver):
         )
 
     def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
-        """Record the result."""
-        record_trial(tx, operation)
+        """Record the result, unless the stack has changed scopes since the start."""
+        if not operation.former_scope_id:
+            record_trial(tx, operation)
 
 
 def _judge(run: OperationRun, error: SkepError) -> TrialOutcome:
@@ -87,6 +90,8 @@ def _judge(run: OperationRun, error: SkepError) -> TrialOutcome:
         return error.outcome
     if isinstance(error, StepLacksSpace):
         return TrialOutcome.INCONCLUSIVE
+    if explain_interruption(run.view(), run.operation):  # `_give_way` has yet to notice it
+        return TrialOutcome.INTERRUPTED
     return excuse_failure(run.view(), run.operation) or TrialOutcome.FAILED
 
 
@@ -116,12 +121,15 @@ async def _find_snapshots(run: OperationRun) -> None:
     for index, volume in enumerate(get_restore(run.operation).volumes):
         assert volume.snapshot is not None
         id_, repository = volume.snapshot.ID, await wait_for_turn(run, volume.repository)
-        step = ListSnapshots(Repository=repository.access, Volume=volume.name)
-        listed = await run.step(run.operation.target_node_id, step, list[Snapshot])
+        step = ListSnapshots(Repository=repository.access, Volume=volume.name, MayBePartial=True)
+        listed, problem = await run.step(run.operation.target_node_id, step, SNAPSHOT_LISTING), ""
+        if isinstance(listed, PartialSnapshots):  # the unreadable snapshot may be another volume's
+            problem = f": {sanitize_line(listed.Problem, 2000)}"
+            listed = listed.Snapshots
         if (snapshot := next((s for s in listed if s.ID.startswith(id_)), None)) is None:
             raise Conflict(
                 f"the snapshot {id_[:SHORT_ID_LENGTH]} of {volume.name} is missing in "
-                f"{volume.repository}"
+                f"{volume.repository}{problem}"
             )
         await run.update(partial(update_volume, index=index, snapshot=snapshot))
 

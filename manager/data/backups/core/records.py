@@ -44,7 +44,11 @@ def record_failure(
 def forget_backups(tx: Transaction, snapshot_ids: Collection[str]) -> None:
     """Drop the last good backups whose snapshots are about to be deleted."""
     for record in [*tx.volume_backups]:
-        if record.last_good and record.last_good.snapshot_id in snapshot_ids:
+        if record.last_good is None or record.last_good.snapshot_id not in snapshot_ids:
+            continue
+        if record.schedule:  # a deploy has brought the volume back while the prune waited
+            tx.volume_backups.update(replace(record, last_good=None, last_full=None, trial=None))
+        else:
             tx.volume_backups.remove(record.id)
 
 

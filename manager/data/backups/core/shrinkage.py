@@ -27,9 +27,11 @@ def describe_shrinkage(record: VolumeBackup) -> str:
     name, full, last = record.volume, record.last_full, record.last_good
     if full is None or last is None:
         return ""
+    source = f"--snapshot {full.snapshot_id[:8]}"
+    if full.repository != last.repository:
+        source += f" --repository {full.repository}"
     return (
         f"the backup of {name} has shrunk from {human_size(full.size_bytes)} to "
         f"{human_size(last.size_bytes)}. If data was lost, run `skep volume restore {name} "
-        f"--snapshot {full.snapshot_id[:8]} --replace`; if not, `skep volume backup {name} "
-        "--accept-size`"
+        f"{source} --replace`; if not, `skep volume backup {name} --accept-size`"
     )

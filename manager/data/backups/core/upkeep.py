@@ -73,7 +73,7 @@ def choose_check_part(record: BackupRepository, *, reads_all_data: bool) -> tupl
 def record_upkeep(tx: Transaction, operation: VolumeOperation) -> None:
     """Store the result of a prune or a check that has ended."""
     record = tx.backup_repositories.get(backup_record_id(operation.repository))
-    if record is None:
+    if record is None or operation.forgotten_ids:  # such a prune leaves the expired snapshots
         return
     if operation.kind is VolumeOperationKind.CHECK:
         record = replace(record, check=_with_result(record.check, operation, tx.now_ns))

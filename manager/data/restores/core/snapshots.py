@@ -41,7 +41,7 @@ class StoredSnapshot(Struct, frozen=True):
     """A snapshot, with the name and the stack of its repository's secret.
 
     origin:   identifies the cluster that has taken it; "" for this cluster.
-    old_node:  the node that has listed it, if that node leaves out unreadable snapshots silently.
+    old_node: the node that has listed it, if that node leaves out unreadable snapshots silently.
     others:   the other snapshots of its set.
     missing:  the volumes of its set that have no snapshot.
     """
@@ -50,6 +50,7 @@ class StoredSnapshot(Struct, frozen=True):
     repository: str
     repository_owner: str = ""
     origin: str = ""
+    old_node: str = ""
     others: tuple[StoredSnapshot, ...] = ()
     missing: tuple[str, ...] = ()
 
@@ -57,8 +58,6 @@ class StoredSnapshot(Struct, frozen=True):
     def id(self) -> str:
         """The snapshot's id."""
         return self.snapshot.ID
-
-    old_node: str = ""
 
     @property
     def time_ns(self) -> int:

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.data.backups.core.shrinkage import find_last_full
 from manager.data.listing.core.users import index_users
 from manager.data.operations.core.machine import start_operation
 from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot
@@ -64,6 +65,16 @@ def select_snapshots(
     return selected
 
 
+def select_with_sets(
+    state: State, selection: SnapshotSelection, snapshots: Sequence[StoredSnapshot]
+) -> list[StoredSnapshot]:
+    """Select also the snapshots of each volume that shares a set, which a restore needs whole."""
+    named = select_snapshots(state, replace(selection, IDs=None), snapshots)
+    volumes = {member.volume_id for stored in named for member in (stored, *stored.others)}
+    wider = replace(selection, Volume="", Scope=find_snapshot_scope(state, named[0].snapshot))
+    return select_snapshots(state, wider, [s for s in snapshots if s.volume_id in volumes])
+
+
 def resolve_scope_id(state: State, name: str) -> str:
     """Return the identity of a scope of the policy. Errors: NotFound."""
     for scope in (get_access_settings(state).policy or NO_POLICY).Scopes:
@@ -98,8 +109,19 @@ def _hand_over_record(tx: Transaction, record: VolumeBackup, scope_id: str) -> N
     elif present is None:
         tx.volume_backups.update(replace(record, former_scope_id=""))
     elif present.id != record.id:
-        tx.volume_backups.update(replace(present, last_good=present.last_good or record.last_good))
+        tx.volume_backups.update(_merge_records(present, record))
         tx.volume_backups.remove(record.id)
+
+
+def _merge_records(present: VolumeBackup, former: VolumeBackup) -> VolumeBackup:
+    """Continue a former scope's record, so that doubtful backups displace none of its snapshots."""
+    if present.last_good is None:
+        return replace(
+            present, last_good=former.last_good, last_full=former.last_full, trial=former.trial
+        )
+    return replace(
+        present, last_full=present.last_full or find_last_full(former, present.last_good)
+    )
 
 
 def start_forgetting(

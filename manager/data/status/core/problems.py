@@ -92,7 +92,10 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
     is_relevant = last is not None and (record.schedule or is_recent(last.time_ns, now_ns))
     # Images declare volumes that always stay empty, beside the one with the data.
     may_be_empty = is_cluster or (
-        last and last.set_id and is_any_anonymous_volume_name(record.volume)
+        last
+        and last.set_id
+        and not record.last_full
+        and is_any_anonymous_volume_name(record.volume)
     )
     if last is not None and is_relevant and last.is_empty and not may_be_empty:
         cause = "the dump command printed nothing" if last.is_dump else "the volume has no data"

@@ -6,6 +6,8 @@ import pytest
 
 from manager.data.backups.start import back_up_volumes
 from skep.api.types.backups import BackupRequest
+from tests.stateful.disk import IMAGE_WITH_VOLUME
+from tests.unit.manager.data.backups.world import S3
 from tests.unit.manager.data.trials.world import TrialShop
 
 MB = 10**6
@@ -54,3 +56,19 @@ def test_only_a_large_loss_is_reported_and_only_until_the_data_is_back(shop, siz
     back_up(shop, *sizes)
 
     assert shop.problems == problems
+
+
+def test_images_volume_that_has_become_empty_is_reported(shop):
+    shop.run(image=IMAGE_WITH_VOLUME, trial="off")
+
+    back_up(shop, 20 * MB, 0)
+
+    assert shop.problems == [("warning", "backup-empty")] * 2
+
+
+def test_advice_names_the_former_repository_of_the_full_backup(shop):
+    back_up(shop, 20 * MB)
+    shop.add_repository("second", S3 + "2")
+    shop.label_swarm(repository="second")
+
+    assert "--repository backups --replace" in back_up(shop, 16).notes[0]

@@ -15,7 +15,8 @@ from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.ids import new_object_id
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.restores import SnapshotSelection, VolumeRestoreRequest
-from tests.unit.manager.data.backups.world import S3, BackupShop, volume
+from skep.api.types.volume_steps import ForgetSnapshots
+from tests.unit.manager.data.backups.world import S3, BackupShop, backup, volume
 from tests.unit.manager.orchestrator.claims.world import app
 from tests.unit.manager.stacks.harness import stack
 
@@ -188,3 +189,80 @@ def test_forget_spares_another_clusters_snapshots(shop):
 
     with pytest.raises(NotFound):
         shop.forget(Stack="shop")
+
+
+@pytest.mark.parametrize("after_s", [0.5, 0.95])
+def test_backup_that_runs_while_its_stack_moves_does_not_count_for_the_new_scope(shop, after_s):
+    statuses = shop.start_backups("rows")
+    shop.wait(after_s)
+
+    shop.set_scopes(news="shop")
+
+    [operation], view = shop.finish(statuses), ScopedView(shop.view.state, ["shop"])
+    assert [*view.volume_backups, *view.volume_operations] == []
+    assert operation.phase == "failed"
+
+
+def test_handover_of_a_volume_includes_its_set(shop):
+    labels = backup(keep="last=1")
+    shop.deploy(stack(app("db", volume("rows"), volume("wal", "/wal"), labels=labels)))
+    second = shop.take()
+    shop.set_scopes(news="shop")
+
+    shop.hand_over("news", Volume="rows")
+
+    assert (shop.choose("news"), shop.list_ids("news")) == (second, shop.list_ids())
+
+
+@pytest.mark.parametrize("shrinks_first", [True, False])
+def test_shrunken_backup_displaces_no_full_one_after_a_handover(shop, shrinks_first):
+    shop.deploy(stack(app("db", volume("rows", keep="last=1", schedule="0 3 29 2 *"))))
+    shop.restic.size_bytes = 20 << 20
+    full = shop.take()
+    shop.restic.size_bytes = 16
+    actions = [shop.take, lambda: shop.set_scopes(news="shop")]
+    for action in actions if shrinks_first else reversed(actions):
+        action()
+
+    shop.hand_over("news", Stack="shop")
+    shop.check(Prune=True)
+
+    assert full in shop.list_ids()
+
+
+def test_failed_deletion_can_be_repeated(shop):
+    shop.add_repository("second", S3 + "2")
+    shop.label_swarm(repository="second")
+    shop.deploy(stack(app("db", volume("other"))))
+    other = shop.back_up("other").backup.result.snapshot_id
+    shop.restic.errors[ForgetSnapshots] = "access denied"
+    shop.forget(Volume="rows")
+    shop.restic.errors.clear()
+
+    shop.forget(Volume="rows")
+
+    assert [snapshot.ID for snapshot in shop.restic.snapshots] == [other]
+
+
+def test_deletion_does_not_postpone_the_expiry_of_other_snapshots(shop):
+    shop.deploy(stack(app("db", volume("other", keep="last=1"))))
+    *_, last = (shop.back_up("other").backup.result.snapshot_id for _ in range(2))
+
+    shop.forget(Volume="rows")
+    shop.skip_days(1)
+
+    assert shop.list_ids() == [last]
+
+
+def test_volume_that_returns_during_a_deletion_keeps_its_schedule(shop):
+    shop.deploy(stack(app("db")))
+    selection = SnapshotSelection(Volume="rows")
+    shop.restic.step_s = 25
+    result = shop.call(forget_snapshots(shop.env, shop.leader.tunnels.open, selection))
+    shop.deploy(stack(app("db", volume("rows", schedule="@daily"))))
+    shop.finish(result.Operations)
+    shop.restic.step_s = 1
+
+    shop.skip_days(1)
+
+    assert len({*shop.list_ids()} - {shop.first}) == 1

@@ -2,10 +2,12 @@
 
 import pytest
 
+from manager.access.core.identities import store_policy
 from manager.data.operations.queries import list_operations
 from manager.data.restores.restore import restore_volume
 from manager.state.core.additions import FIELDS
 from skep.api.errors import NotFound
+from skep.api.ids import new_object_id
 from skep.api.types import volume_steps as steps
 from skep.api.types.containers import Mount
 from skep.api.types.nodes import NodeAvailability
@@ -13,6 +15,7 @@ from skep.api.types.restores import VolumeRestoreRequest
 from skep.api.types.tasks import TaskState
 from skep.api.wire_version import compute_min_version
 from tests.unit.manager.data.backups.world import volume
+from tests.unit.manager.data.snapshots.test_operations import build_policy
 from tests.unit.manager.orchestrator.claims.world import app
 
 FAILED = [("error", "trial-failed")]
@@ -223,3 +226,33 @@ def test_trial_is_not_stored_in_a_schema_that_lacks_its_kind(world):
     world.start_trial()
 
     assert compute_min_version(world.trials[0], FIELDS) == 5
+
+
+@pytest.mark.parametrize(("is_own", "problems"), [(False, []), (True, FAILED)])
+def test_unreadable_snapshot_fails_only_its_own_trial(world, is_own, problems):
+    world.run()
+    world.restic.listing_problem = "a snapshot is unreadable"
+    if is_own:
+        next(iter(world.restic.by_address.values())).snapshots.clear()
+
+    assert ("unreadable" in world.try_backup().message, world.problems) == (is_own, problems)
+
+
+def test_removal_of_its_node_between_two_steps_is_no_fault_of_the_backup(world):
+    world.run()
+    world.restic.step_s = 0.3
+    status, node_id = world.start_trial(), world.homes["shop_rows"]
+    world.wait(0.1)
+
+    world.call(world.env.store.update(lambda tx: tx.nodes.remove(node_id)))
+
+    assert world.finish([status])[0].trial.outcome == "interrupted"
+
+
+def test_trial_ends_when_its_stack_leaves_the_snapshots_scope(world):
+    world.run(query="print rows")
+    status, policy = world.start_trial(), build_policy(news="shop")
+
+    world.call(world.env.store.update(lambda tx: store_policy(tx, policy, new_object_id)))
+
+    assert (world.finish([status])[0].phase, world.list_taken(steps.ExamineTask)) == ("failed", [])
