@@ -105,7 +105,8 @@ class BackupLoop:
         ]
         if due:
             await self._start(
-                "backups", partial(start_due_backups, volumes=due, new_id=new_object_id)
+                "backups",
+                partial(start_due_backups, volumes=due, labelled=settings, new_id=new_object_id),
             )
         times_ns = [*backups.values()]
         for record in view.backup_repositories:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from manager.data.trials.core.start import is_ready_for_trial, list_due, start_due_trial
+from manager.data.trials.core.start import select_next_trials, start_due_trial
 from manager.loops.controller import isolate, wait_for_object
 from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.additions import FIELDS
@@ -28,9 +28,9 @@ async def run_trial_schedules(store: ReplicatedStore, clock: Clock) -> None:
         view = store.view()
         if view.schema < FIELDS[VolumeBackup]["trial"] or are_backups_paused(view):
             continue
-        for settings in list_due(view, list_backup_settings(view).values(), store.now_ns()):
+        volumes = list_backup_settings(view).values()
+        for settings in select_next_trials(view, volumes, store.now_ns()):
             with isolate("trial schedule", settings.volume):
-                if is_ready_for_trial(store.view(), settings, store.now_ns()):
-                    await store.update(
-                        partial(start_due_trial, settings=settings, operation_id=new_object_id())
-                    )
+                await store.update(
+                    partial(start_due_trial, settings=settings, operation_id=new_object_id())
+                )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, lru_cache
 from typing import Final
 from zoneinfo import ZoneInfo, available_timezones
 
@@ -116,6 +116,7 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
     return not set(labels.values()) <= {schedule.zone, "run", *OverlapPolicy}
 
 
+@lru_cache(maxsize=1024)  # many volumes share a schedule, and each listing parses them all
 def parse_cron(label: str, text: str) -> str:
     """Return a label's cron expression in normal form. Errors: InvalidSpec."""
     try:

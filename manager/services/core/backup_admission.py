@@ -10,15 +10,17 @@ from msgspec.structs import replace
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.mounts import DataKind, list_data_mounts
 from manager.orchestrator.core.cron_schedule import parse_cron, parse_zone
-from manager.services.core.backup_settings import (
-    BackupSettings,
+from manager.services.core.backup_mounts import (
     LabelledMount,
-    build_settings,
-    explain_foreign_repository,
-    group_by_volume,
     is_data_volume,
     iter_labelled_mounts,
     list_volume_names,
+)
+from manager.services.core.backup_settings import (
+    BackupSettings,
+    build_settings,
+    explain_foreign_repository,
+    group_by_volume,
     select_own_mounts,
 )
 from manager.state.queries.mounts import list_mounts

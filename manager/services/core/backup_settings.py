@@ -7,7 +7,7 @@ labels apply to all volumes that it writes to, except caches.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -15,22 +15,17 @@ from msgspec import Struct
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
-from manager.state.objects.owners import get_owner
+from manager.services.core.backup_mounts import (
+    LabelledMount,
+    iter_labelled_mounts,
+    iter_volume_mounts,
+)
 from manager.state.queries.compatibility import is_change_disabled
-from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
 from manager.state.queries.volume_ids import VolumeID, find_volume_owner, list_volume_claims
-from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.behavior_changes import TRIAL_RESTORES
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.backups import (
-    COMMAND_LABELS,
-    get_mount_backup_labels,
-    list_backup_labels,
-    select_backup_labels,
-)
-from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, Labels
 from skep.api.labels.table.backups import (
     BACKUP_AFTER,
@@ -48,43 +43,9 @@ from skep.api.labels.table.backups import (
     BACKUP_TRIAL_START,
     Retention,
 )
-from skep.api.labels.volume_use import get_volume_use
-from skep.api.types.claims import VolumeUse
-from skep.api.types.containers import Mount
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
-_MAX_SLOTS: Final = 1000
 _SWARM_DEFAULTS: Final = (BACKUP_KEEP.name, BACKUP_TIMEZONE.name, BACKUP_TRIAL.name)
-
-
-class LabelledMount(Struct, frozen=True, kw_only=True):
-    """A service's mount of a volume, and the backup labels that it contributes.
-
-    slot:    the replica that has this volume; 0 if all replicas share it.
-    target:  "" for a volume that the image declares.
-    """
-
-    volume: str
-    spec: ServiceSpec
-    owner: str
-    slot: int
-    target: str
-    is_written: bool
-    mount_labels: Labels
-    service_labels: Labels
-
-    @property
-    def is_job(self) -> bool:
-        """Whether the service is a job."""
-        return self.spec.Mode.ReplicatedJob is not None or self.spec.Mode.GlobalJob is not None
-
-    @property
-    def priority(self) -> tuple[bool, bool, bool]:
-        """Ranks the services that could run the volume's commands; the lowest runs them."""
-        labels = {**self.service_labels, **self.mount_labels}
-        has_commands = any(label.is_set(labels) for label in COMMAND_LABELS)
-        return not has_commands, self.is_job, not self.is_written
 
 
 class BackupSettings(Struct, frozen=True, kw_only=True):
@@ -142,7 +103,7 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
 def find_backup_settings(state: State, volume: str, stack: str) -> BackupSettings:
     """Return the settings of a stack's volume; the swarm's defaults if it has no labels."""
     state = state.unfiltered
-    groups = group_by_volume(state, (m for m in iter_labelled_mounts(state) if m.volume == volume))
+    groups = group_by_volume(state, iter_volume_mounts(state, volume))
     volume_id = _identify(state, volume, stack, [other.owner for other in groups])
     mounts = select_own_mounts(state, volume_id, groups.get(volume_id, []))
     return build_settings(state, volume_id, mounts)
@@ -203,84 +164,6 @@ def read_zone(labels: Labels) -> str:
         return parse_zone(BACKUP_TIMEZONE.name, BACKUP_TIMEZONE.read(labels))
     except InvalidSpec:
         return BACKUP_TIMEZONE.default
-
-
-def iter_labelled_mounts(
-    state: State, planned: Mapping[str, ServiceSpec | None] | None = None
-) -> Iterator[LabelledMount]:
-    """Yield the mounts of all services to which backup labels apply."""
-    planned = planned or {}
-    for service in state.services.by(backup="labelled"):
-        if service.spec.Name not in planned:
-            yield from list_labelled_mounts(state, service.spec, get_owner(service))
-    for name, spec in planned.items():
-        if spec is not None and list_backup_labels(spec):
-            owner = get_owner(state.services.find(name=name))
-            yield from list_labelled_mounts(
-                state, spec, owner or spec.Labels.get(NAMESPACE_LABEL, "")
-            )
-
-
-def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[LabelledMount]:
-    """Return the mounts of one service to which backup labels apply."""
-    service_labels = _normalize(select_backup_labels(spec.Labels))
-    mounts = [
-        LabelledMount(
-            volume=volume, spec=spec, owner=owner, slot=slot, target=mount.Target,
-            is_written=not mount.ReadOnly,
-            mount_labels=_normalize(get_mount_backup_labels(mount)),
-            service_labels=service_labels if is_data_volume(mount) else {},
-        )
-        for mount in list_mounts(spec.TaskTemplate)
-        if mount.Type == "volume"
-        for slot, volume in list_volume_names(spec, mount)
-    ]  # fmt: skip
-    if image_labels := _derive_image_labels(service_labels, mounts):
-        mounts += [
-            LabelledMount(
-                volume=volume, spec=spec, owner=owner, slot=slot, target="", is_written=True,
-                mount_labels={}, service_labels=image_labels,
-            )
-            for slot, volume in _iter_image_volumes(state, spec)
-        ]  # fmt: skip
-    return [mount for mount in mounts if mount.mount_labels or mount.service_labels]
-
-
-def _derive_image_labels(service_labels: Labels, mounts: Sequence[LabelledMount]) -> Labels:
-    """Return the labels for the volumes that an image declares, which no file can label.
-
-    They join the set of the service's first scheduled volume, unless the service has a schedule.
-    A dump stands for a volume of the spec, so beside one they are copied as files.
-    """
-    written = [mount for mount in mounts if mount.is_written]
-    labels = {**service_labels}
-    if BACKUP_DUMP.is_set(labels) and any(mount.service_labels for mount in written):
-        labels = _drop_commands(labels)
-    sources = [mount.mount_labels for mount in written if mount.mount_labels]
-    if sources and not BACKUP_SCHEDULE.is_set(labels):
-        labels = _drop_commands(next(filter(BACKUP_SCHEDULE.read, sources), sources[0])) | labels
-    # Without any label, they would not be in one set with a volume that has only commands.
-    return labels or ({BACKUP_SCHEDULE.name: "off"} if sources or service_labels else {})
-
-
-def _drop_commands(labels: Labels) -> dict[str, str]:
-    commands = {label.name for label in (BACKUP_DUMP, BACKUP_LOAD, BACKUP_BEFORE, BACKUP_AFTER)}
-    return {key: text for key, text in labels.items() if key not in commands}
-
-
-def is_data_volume(mount: Mount) -> bool:
-    """Return whether a service's own backup labels apply to a mount."""
-    is_cache = get_volume_use(mount) is VolumeUse.CACHE
-    return mount.Type == "volume" and not mount.ReadOnly and not is_cache
-
-
-def list_volume_names(spec: ServiceSpec, mount: Mount) -> list[tuple[int, str]]:
-    """Return (slot, name) for a mount's volumes; none if the name depends on the task or node."""
-    if not mount.Source:
-        return [(n, build_anonymous_volume_name(spec.Name, n, mount.Target)) for n in _slots(spec)]
-    expander = SourceExpander(spec.Name, spec.Labels)
-    slots = _slots(spec) if expander.is_per_slot(mount.Source) else [0]
-    return [(slot, name) for slot in slots if (name := expander.expand(mount.Source, slot))]
 
 
 def group_by_volume(
@@ -385,28 +268,3 @@ def _identify(state: State, name: str, stack: str, others: Sequence[str]) -> Vol
         and (owner is not None or has_volume_access(state, stack, name, other))
     )
     return VolumeID(name, stack if stack in others else next(sharing, stack))
-
-
-def _iter_image_volumes(state: State, spec: ServiceSpec) -> Iterator[tuple[int, str]]:
-    """Yield (slot, name) for the volumes that the image declares, which only claims record."""
-    targets = [mount.Target for mount in list_mounts(spec.TaskTemplate)]
-    for slot in _slots(spec):
-        in_spec = {build_anonymous_volume_name(spec.Name, slot, target) for target in targets}
-        claims = state.claims.by(unnamed=f"{spec.Name}.{slot}")
-        yield from ((slot, claim.source) for claim in claims if claim.source not in in_spec)
-
-
-def _slots(spec: ServiceSpec) -> list[int]:
-    replicated = spec.Mode.Replicated
-    if replicated is None:
-        return []
-    return [*range(1, min(replicated.Replicas or 1, _MAX_SLOTS) + 1)]
-
-
-def _normalize(labels: Labels) -> dict[str, str]:
-    """Normalize values, which managers store as written on mounts; drop empty and unknown ones."""
-    return {
-        key: label.normalize(text)
-        for key, text in labels.items()
-        if (label := LABELS.get(key)) and label.is_set(labels)
-    }

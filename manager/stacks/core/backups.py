@@ -13,11 +13,11 @@ from manager.data.core.locations import UnknownVolume, locate_data
 from manager.data.operations.core.machine import find_conflict, start_operation
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_mounts import iter_labelled_mounts
 from manager.services.core.backup_settings import (
     BackupSettings,
     find_backup_settings,
     group_by_volume,
-    iter_labelled_mounts,
     list_backup_settings,
     select_settings,
 )

@@ -18,7 +18,8 @@ from manager.orchestrator.claims.core.consumers import (
     list_slots,
 )
 from manager.orchestrator.claims.core.placement import get_hostname
-from manager.services.core.backup_settings import list_labelled_mounts, merge_labels
+from manager.services.core.backup_mounts import list_labelled_mounts
+from manager.services.core.backup_settings import merge_labels
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service

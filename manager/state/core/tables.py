@@ -297,7 +297,10 @@ def _anonymous_volume_slot_keys(claim: Claim) -> tuple[str, ...]:
 
 def _backup_keys(service: Service) -> tuple[str, ...]:
     """Index the services that have backup labels, themselves or on a mount."""
-    return ("labelled",) if not service.is_removed and list_backup_labels(service.spec) else ()
+    if service.is_removed or not list_backup_labels(service.spec):
+        return ()
+    is_templated = any("{{" in name for name in _mounted_volume_keys(service))
+    return ("labelled", "templated") if is_templated else ("labelled",)
 
 
 def _mounted_volume_keys(service: Service) -> list[str]:

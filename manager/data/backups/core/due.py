@@ -21,15 +21,11 @@ from manager.data.repositories.core.access import load_repository
 from manager.data.repositories.core.queue import is_node_busy, list_working, select_users
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
-from manager.services.core.backup_settings import (
-    BackupSettings,
-    find_cron_schedule,
-    list_backup_settings,
-)
+from manager.services.core.backup_settings import BackupSettings, find_cron_schedule
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.volume_ids import find_backup_record, list_volume_operations
+from manager.state.queries.volume_ids import VolumeID, find_backup_record, list_volume_operations
 from skep.api.errors import SkepError
 from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.volume_operations import VolumeOperationKind as Kind
@@ -40,10 +36,13 @@ _MAX_UPKEEP_DELAY_NS: Final = 6 * HOUR_NS
 
 
 def start_due_backups(
-    tx: Transaction, volumes: list[BackupSettings], new_id: Callable[[], str]
+    tx: Transaction,
+    volumes: list[BackupSettings],
+    labelled: Mapping[VolumeID, BackupSettings],
+    new_id: Callable[[], str],
 ) -> None:
     """Start the due backups of these volumes, except those whose volume or node is busy."""
-    working, labelled, index = list_working(tx), list_backup_settings(tx), index_slots(tx)
+    working, index = list_working(tx), None
     for settings in volumes:
         record = find_backup_record(tx, settings.volume, settings.owner)
         if record is None or not 0 < compute_next_backup_ns(record) <= tx.now_ns:
@@ -55,6 +54,7 @@ def start_due_backups(
             location = locate_data(tx, settings.volume, owner=settings.owner)
             if is_node_busy(tx, working, location.node_id, settings.owner):
                 continue
+            index = index_slots(tx) if index is None else index
             members = find_backup_set(tx, SetMember(settings, location), labelled, index)
             backup = build_backup(tx, members, new_id())
         except SkepError as error:

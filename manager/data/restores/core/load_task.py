@@ -19,7 +19,7 @@ from manager.data.operations.core.staged_tasks import (
 from manager.data.restores.core.load_script import build_load_script, is_below
 from manager.runs.core.one_off import build_one_off
 from manager.runs.core.placement import TaskLocation
-from manager.services.core.backup_settings import is_data_volume
+from manager.services.core.backup_mounts import is_data_volume
 from manager.state.objects.restore import DumpLoad, RestoredVolume
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task

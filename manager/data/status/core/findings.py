@@ -9,12 +9,8 @@ from manager.data.core.copies import CopyKind
 from manager.data.core.groups import is_slot_mounting
 from manager.data.status.core.problems import get_subject, is_stuck, list_problems
 from manager.reporting.finding import join_names
-from manager.services.core.backup_settings import (
-    group_by_volume,
-    iter_labelled_mounts,
-    merge_labels,
-    select_own_mounts,
-)
+from manager.services.core.backup_mounts import iter_labelled_mounts
+from manager.services.core.backup_settings import group_by_volume, merge_labels, select_own_mounts
 from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled

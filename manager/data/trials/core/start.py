@@ -15,12 +15,27 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import BackupSettings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.data_owners import get_scope_id
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import find_backup_record, list_volume_operations
 from skep.api.errors import SkepError
 
 
-def list_due(state: State, volumes: Iterable[BackupSettings], now_ns: int) -> list[BackupSettings]:
+def select_next_trials(
+    state: State, volumes: Iterable[BackupSettings], now_ns: int
+) -> list[BackupSettings]:
+    """Return the most overdue volume of each idle scope. Planning a trial reads all services."""
+    trials = (o for o in state.volume_operations.scan() if o.trial and o.is_active)
+    busy_ids, selected = {get_scope_id(state, trial.owner) for trial in trials}, []
+    for settings in _list_due(state, volumes, now_ns):
+        scope_id = get_scope_id(state, settings.owner)
+        if scope_id not in busy_ids and _is_ready(state, settings, now_ns):
+            busy_ids.add(scope_id)
+            selected.append(settings)
+    return selected
+
+
+def _list_due(state: State, volumes: Iterable[BackupSettings], now_ns: int) -> list[BackupSettings]:
     """Return the volumes whose trials are due, the most overdue first."""
     due = [
         (time_ns, settings)
@@ -31,11 +46,11 @@ def list_due(state: State, volumes: Iterable[BackupSettings], now_ns: int) -> li
     return [settings for _, settings in sorted(due, key=lambda pair: pair[0])]
 
 
-def is_ready_for_trial(state: State, settings: BackupSettings, now_ns: int) -> bool:
+def _is_ready(state: State, settings: BackupSettings, now_ns: int) -> bool:
     """Return whether a volume's trial is due, and no deploy or operation is in its way."""
     name, owner = settings.volume_id
     deploy = find_latest(state, owner) if owner else None
-    return bool(list_due(state, [settings], now_ns)) and not (
+    return bool(_list_due(state, [settings], now_ns)) and not (
         (deploy is not None and not deploy.state.is_final)
         or any(operation.is_active for operation in list_volume_operations(state, name, owner))
         or list_trials(state, owner)
@@ -45,7 +60,7 @@ def is_ready_for_trial(state: State, settings: BackupSettings, now_ns: int) -> b
 def start_due_trial(tx: Transaction, settings: BackupSettings, operation_id: str) -> None:
     """Start a volume's trial if it is ready, or record why it cannot run."""
     record = find_backup_record(tx, *settings.volume_id)
-    if record is None or not is_ready_for_trial(tx, settings, tx.now_ns):
+    if record is None or not _is_ready(tx, settings, tx.now_ns):
         return
     try:
         trial = build_trial(tx, locate_data(tx, record.volume, owner=record.owner), operation_id)

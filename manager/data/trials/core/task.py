@@ -17,7 +17,7 @@ from manager.orchestrator.claims.core.mounts import list_data_mounts, to_data_mo
 from manager.orchestrator.core.dependencies import parse_dependencies
 from manager.runs.core.one_off import build_one_off
 from manager.runs.core.placement import TaskLocation
-from manager.services.core.backup_settings import list_volume_names
+from manager.services.core.backup_mounts import list_volume_names
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task

@@ -14,11 +14,8 @@ from typing import Final
 from msgspec import Struct
 
 from manager.rollouts.notifications.core.labels import find_webhook_labels, has_webhook_labels
-from manager.services.core.backup_settings import (
-    group_by_volume,
-    iter_labelled_mounts,
-    select_own_mounts,
-)
+from manager.services.core.backup_mounts import iter_labelled_mounts
+from manager.services.core.backup_settings import group_by_volume, select_own_mounts
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service

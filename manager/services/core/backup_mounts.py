@@ -1,0 +1,177 @@
+"""List the mounts to which backup labels apply, with the volumes that images declare."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from manager.orchestrator.claims.core.consumers import State
+from manager.state.objects.owners import get_owner
+from manager.state.queries.mounts import SourceExpander, list_mounts
+from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.labels.backups import (
+    COMMAND_LABELS,
+    get_mount_backup_labels,
+    list_backup_labels,
+    select_backup_labels,
+)
+from skep.api.labels.registry import LABELS
+from skep.api.labels.row import Labels
+from skep.api.labels.table.backups import (
+    BACKUP_AFTER,
+    BACKUP_BEFORE,
+    BACKUP_DUMP,
+    BACKUP_LOAD,
+    BACKUP_SCHEDULE,
+)
+from skep.api.labels.volume_use import get_volume_use
+from skep.api.types.claims import VolumeUse
+from skep.api.types.containers import Mount
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
+
+_MAX_SLOTS: Final = 1000
+
+
+class LabelledMount(Struct, frozen=True, kw_only=True):
+    """A service's mount of a volume, and the backup labels that it contributes.
+
+    slot:    the replica that has this volume; 0 if all replicas share it.
+    target:  "" for a volume that the image declares.
+    """
+
+    volume: str
+    spec: ServiceSpec
+    owner: str
+    slot: int
+    target: str
+    is_written: bool
+    mount_labels: Labels
+    service_labels: Labels
+
+    @property
+    def is_job(self) -> bool:
+        """Whether the service is a job."""
+        return self.spec.Mode.ReplicatedJob is not None or self.spec.Mode.GlobalJob is not None
+
+    @property
+    def priority(self) -> tuple[bool, bool, bool]:
+        """Ranks the services that could run the volume's commands; the lowest runs them."""
+        labels = {**self.service_labels, **self.mount_labels}
+        has_commands = any(label.is_set(labels) for label in COMMAND_LABELS)
+        return not has_commands, self.is_job, not self.is_written
+
+
+def iter_labelled_mounts(
+    state: State, planned: Mapping[str, ServiceSpec | None] | None = None
+) -> Iterator[LabelledMount]:
+    """Yield the mounts of all services to which backup labels apply."""
+    planned = planned or {}
+    for service in state.services.by(backup="labelled"):
+        if service.spec.Name not in planned:
+            yield from list_labelled_mounts(state, service.spec, get_owner(service))
+    for name, spec in planned.items():
+        if spec is not None and list_backup_labels(spec):
+            owner = get_owner(state.services.find(name=name))
+            yield from list_labelled_mounts(
+                state, spec, owner or spec.Labels.get(NAMESPACE_LABEL, "")
+            )
+
+
+def iter_volume_mounts(state: State, volume: str) -> Iterator[LabelledMount]:
+    """Yield the labelled mounts of the volumes with a name, without reading other services."""
+    services = [*state.services.by(mount=volume), *state.services.by(backup="templated")]
+    if parent := state.services.find(name=volume.rsplit(".", 2)[0]):  # of an anonymous volume
+        services.append(parent)
+    for _, service in sorted({s.id: s for s in services if not s.is_removed}.items()):
+        mounts = list_labelled_mounts(state, service.spec, get_owner(service))
+        yield from (mount for mount in mounts if mount.volume == volume)
+
+
+def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[LabelledMount]:
+    """Return the mounts of one service to which backup labels apply."""
+    service_labels = _normalize(select_backup_labels(spec.Labels))
+    mounts = [
+        LabelledMount(
+            volume=volume, spec=spec, owner=owner, slot=slot, target=mount.Target,
+            is_written=not mount.ReadOnly,
+            mount_labels=_normalize(get_mount_backup_labels(mount)),
+            service_labels=service_labels if is_data_volume(mount) else {},
+        )
+        for mount in list_mounts(spec.TaskTemplate)
+        if mount.Type == "volume"
+        for slot, volume in list_volume_names(spec, mount)
+    ]  # fmt: skip
+    if image_labels := _derive_image_labels(service_labels, mounts):
+        mounts += [
+            LabelledMount(
+                volume=volume, spec=spec, owner=owner, slot=slot, target="", is_written=True,
+                mount_labels={}, service_labels=image_labels,
+            )
+            for slot, volume in _iter_image_volumes(state, spec)
+        ]  # fmt: skip
+    return [mount for mount in mounts if mount.mount_labels or mount.service_labels]
+
+
+def _derive_image_labels(service_labels: Labels, mounts: Sequence[LabelledMount]) -> Labels:
+    """Return the labels for the volumes that an image declares, which no file can label.
+
+    They join the set of the service's first scheduled volume, unless the service has a schedule.
+    A dump stands for a volume of the spec, so beside one they are copied as files.
+    """
+    written = [mount for mount in mounts if mount.is_written]
+    labels = {**service_labels}
+    if BACKUP_DUMP.is_set(labels) and any(mount.service_labels for mount in written):
+        labels = _drop_commands(labels)
+    sources = [mount.mount_labels for mount in written if mount.mount_labels]
+    if sources and not BACKUP_SCHEDULE.is_set(labels):
+        labels = _drop_commands(next(filter(BACKUP_SCHEDULE.read, sources), sources[0])) | labels
+    # Without any label, they would not be in one set with a volume that has only commands.
+    return labels or ({BACKUP_SCHEDULE.name: "off"} if sources or service_labels else {})
+
+
+def _drop_commands(labels: Labels) -> dict[str, str]:
+    commands = {label.name for label in (BACKUP_DUMP, BACKUP_LOAD, BACKUP_BEFORE, BACKUP_AFTER)}
+    return {key: text for key, text in labels.items() if key not in commands}
+
+
+def is_data_volume(mount: Mount) -> bool:
+    """Return whether a service's own backup labels apply to a mount."""
+    is_cache = get_volume_use(mount) is VolumeUse.CACHE
+    return mount.Type == "volume" and not mount.ReadOnly and not is_cache
+
+
+def list_volume_names(spec: ServiceSpec, mount: Mount) -> list[tuple[int, str]]:
+    """Return (slot, name) for a mount's volumes; none if the name depends on the task or node."""
+    if not mount.Source:
+        return [(n, build_anonymous_volume_name(spec.Name, n, mount.Target)) for n in _slots(spec)]
+    expander = SourceExpander(spec.Name, spec.Labels)
+    slots = _slots(spec) if expander.is_per_slot(mount.Source) else [0]
+    return [(slot, name) for slot in slots if (name := expander.expand(mount.Source, slot))]
+
+
+def _iter_image_volumes(state: State, spec: ServiceSpec) -> Iterator[tuple[int, str]]:
+    """Yield (slot, name) for the volumes that the image declares, which only claims record."""
+    targets = [mount.Target for mount in list_mounts(spec.TaskTemplate)]
+    for slot in _slots(spec):
+        in_spec = {build_anonymous_volume_name(spec.Name, slot, target) for target in targets}
+        claims = state.claims.by(unnamed=f"{spec.Name}.{slot}")
+        yield from ((slot, claim.source) for claim in claims if claim.source not in in_spec)
+
+
+def _slots(spec: ServiceSpec) -> list[int]:
+    replicated = spec.Mode.Replicated
+    if replicated is None:
+        return []
+    return [*range(1, min(replicated.Replicas or 1, _MAX_SLOTS) + 1)]
+
+
+def _normalize(labels: Labels) -> dict[str, str]:
+    """Normalize values, which managers store as written on mounts; drop empty and unknown ones."""
+    return {
+        key: label.normalize(text)
+        for key, text in labels.items()
+        if (label := LABELS.get(key)) and label.is_set(labels)
+    }
