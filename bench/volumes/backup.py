@@ -70,6 +70,7 @@ def main() -> int:
     sides = {"restic": prepare_restic, "skep": prepare_skep}
     times: dict[str, list[tuple[float, float]]] = {name: [] for name in sides}
     with new_swarm(1) as (host,), run_s3(host.network) as s3:
+        host.skep("cluster", "label", "skep.backup.trial=off")  # it would run beside a later round
         for name in ("rows", "empty"):
             host.docker("volume", "create", name)
         volume = host.root / "data/volumes/rows/_data"

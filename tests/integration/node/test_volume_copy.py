@@ -279,7 +279,7 @@ async def test_target_without_extended_attributes_fails_before_the_stop(move):
     move.target.root.mkdir()
     linux.mount("ramfs", move.target.root, "ramfs", 0, None)
     try:
-        with pytest.raises(Internal, match="not supported"):
+        with pytest.raises(Internal, match="Operation not supported"):
             await move.run_pass()
     finally:
         detach(move.target.root)
