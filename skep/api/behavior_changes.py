@@ -861,6 +861,12 @@ TRIAL_RESTORES: Final = BehaviorChange(
     "gets one after its first backup and each week; `skep volume ls` has the column `PROVEN`",
     level=CompatibilityLevel.V0_5,
 )
+DOUBTFUL_SNAPSHOTS: Final = BehaviorChange(
+    "`skep volume restore --replace`, with a snapshot that has shrunk, or has failed a restore",
+    "takes it, at most with a warning",
+    "needs `--snapshot`",
+    level=CompatibilityLevel.V0_5,
+)
 SHRUNKEN_BACKUPS: Final = _corrected_in_0_5(
     "a backup with less than a quarter of the size of the one before",
     "counts like any other",

@@ -112,7 +112,8 @@ async def reset_repository(env: ClusterEnv, request: ResetRequest) -> ResetRespo
 
     def change(tx: Transaction) -> ResetResponse:
         repository = _find_own_repository(env, tx, request.Repository)
-        if any(repository.secret in other.repositories for other in list_working(tx)):
+        # A trial only reads, and its result does not count once the backup is forgotten.
+        if any(repository.secret in o.repositories and not o.trial for o in list_working(tx)):
             raise Conflict(
                 f"the repository {repository.secret} is in use: wait for the operations in "
                 "`skep volume operations`, or cancel them"

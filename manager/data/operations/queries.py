@@ -63,6 +63,7 @@ def render_operation(
 ) -> VolumeOperationStatus:
     """Return the API object of an operation."""
     tasks = list_tasks(state, operation) if operation.is_active else []
+    is_rolling_back = operation.is_active and bool(operation.rollback_cause and operation.message)
     return VolumeOperationStatus(
         ID=operation.id,
         Kind=operation.kind,
@@ -72,7 +73,7 @@ def render_operation(
         Repository=operation.repository,
         SourceNode=get_node_name(state, operation.source_node_id),
         TargetNode=get_node_name(state, operation.target_node_id),
-        Message=operation.message,
+        Message="rolling back: " * is_rolling_back + operation.message,
         Notes=operation.notes,
         Drains=[get_node_name(state, node_id) for node_id in operation.drains],
         DoneBytes=progress.DoneBytes if progress else 0,

@@ -59,6 +59,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
     proven_ns:        the end of the last successful trial; 0 if there was none.
     is_files_only:    that trial has run neither a service nor a query.
     failure:          why the snapshot `failed_snapshot_id` does not work.
+    has_failed_in_production:  a real restore of that snapshot was rolled back.
     obstacle:         why the later trials have had no verdict; the last one ran on `node_id`.
     is_inconclusive:  one of these obstacles is unlikely to pass by itself.
     """
@@ -67,6 +68,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
     is_files_only: bool = False
     failure: BackupFailure | None = None
     failed_snapshot_id: str = ""
+    has_failed_in_production: bool = False
     obstacle: BackupFailure | None = None
     is_inconclusive: bool = False
     node_id: str = ""

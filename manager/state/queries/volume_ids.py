@@ -85,6 +85,16 @@ def find_backup_record(state: View | Transaction, name: str, stack: str) -> Volu
     return min(records, key=lambda record: (record.owner != stack, record.id), default=None)
 
 
+def is_backup_outdated(state: View | Transaction, record: VolumeBackup) -> bool:
+    """Return whether a restore has given a volume other data since its last good backup."""
+    claims = list_volume_claims(state, record.volume, record.owner)
+    points = filter(None, (claim.restores.get(record.volume) for claim in claims))
+    last = record.last_good
+    return last is not None and any(
+        p.outdated_id == last.snapshot_id != p.snapshot_id for p in points
+    )
+
+
 def list_volume_operations(
     state: View | Transaction, name: str, stack: str
 ) -> list[VolumeOperation]:

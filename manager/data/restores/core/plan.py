@@ -12,6 +12,7 @@ from manager.data.core.groups import DataGroup, find_group
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict
+from manager.data.restores.core.doubts import check_doubts
 from manager.data.restores.core.members import RestoreMember, choose_members
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.start import start_restore
@@ -99,6 +100,7 @@ def plan_restore(
         recovered_node="" if home is None or is_up(home) else home.display_name,
         skips_rollback=request.NoRollback and tx.schema >= FIELDS[Restore]["skips_rollback"],
     )
+    check_doubts(tx, request, restore)
     names = [volume.name for volume in volumes]
     plan = start_restore(tx, operation_id, restore, _narrow(group, names), node)
     return replace(plan, Warnings=[*warnings, *plan.Warnings])

@@ -13,6 +13,7 @@ from manager.data.operations.core.tasks import (
     list_broken_slots,
     list_tasks,
 )
+from manager.data.restores.core.doubts import record_failed_start
 from manager.data.restores.core.points import read_points, record_points, write_points
 from manager.data.restores.core.progress import get_restore
 from manager.inventory.core.locations import has_volume
@@ -47,6 +48,7 @@ def settle_failed_start(tx: Transaction, operation: VolumeOperation, cause: str)
     if fallback is None or not fallback.volumes:
         return operation
     if not (reason := _explain_no_rollback(tx, operation, fallback)):
+        record_failed_start(tx, get_restore(operation), cause)
         return roll_back(tx, operation, fallback.volumes, f"on the restored data, {cause}")
     note = f"the restored data stays, since {reason}"
     advice = advise_return(operation, fallback.volumes[0])

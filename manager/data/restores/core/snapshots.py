@@ -18,7 +18,7 @@ from manager.state.queries.data_owners import (
     is_left_behind,
     is_snapshot_of,
 )
-from manager.state.queries.volume_ids import VolumeID, find_backup_record
+from manager.state.queries.volume_ids import VolumeID, find_backup_record, is_backup_outdated
 from manager.state.refs import get_cluster
 from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
@@ -258,6 +258,7 @@ def _compare_with_record(
         or good.repository != chosen.repository
         or good.time_ns < chosen.time_ns
         or (request.At and from_api_time(request.At) < good.time_ns - good.time_ns % SECOND_NS)
+        or (record is not None and is_backup_outdated(state, record))
         or any(good.snapshot_id == stored.snapshot.ID for stored in snapshots)
     ):
         return []

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup
 from manager.data.operations.core.machine import start_operation
+from manager.data.restores.core.doubts import iter_doubts
 from manager.data.restores.core.snapshots import StoredSnapshot, render_snapshot
 from manager.data.restores.core.volumes import build_new_claim
 from manager.orchestrator.claims.core.binding import store_claim
@@ -19,10 +20,8 @@ from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.secret_versions import get_current_since_ns, get_original_name
-from manager.state.queries.volume_ids import find_backup_record
 from skep.api.types.restores import PlannedVolume, RestorePlan
 from skep.api.types.volume_operations import VolumeOperationKind
-from skep.api.types.volume_steps import Snapshot
 from skep.process.times import from_api_time
 
 
@@ -87,8 +86,8 @@ def _describe_volume(
 
 
 def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Iterator[str]:
+    yield from iter_doubts(tx, restore)
     for volume in restore.volumes:
-        yield from _iter_doubts(tx, volume.snapshot) if volume.snapshot else ()
         loader = volume.load and tx.services.get(volume.load.service_id)
         if loader and all(slot.name != loader.spec.Name for slot in group.slots):
             yield (
@@ -101,24 +100,6 @@ def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Itera
                 f"the snapshot of {volume.name} is older than the {noun} {', '.join(names)}: if "
                 "the data stores that password, set it there again after the restore"
             )
-
-
-def _iter_doubts(state: State, snapshot: Snapshot) -> Iterator[str]:
-    """Warn of a snapshot that has failed its trial, or was taken after the data had shrunk."""
-    record = find_backup_record(state, snapshot.Volume, snapshot.Owner)
-    subject = f"the snapshot {snapshot.ID[:8]} of {snapshot.Volume}"
-    if record and record.trial and record.trial.failed_snapshot_id == snapshot.ID:
-        yield f"{subject} has failed its trial restore: see `skep status`"
-    full = record and record.last_full
-    if (
-        full
-        and snapshot.SizeBytes < full.size_bytes
-        and from_api_time(snapshot.Time) > full.time_ns
-    ):
-        yield (
-            f"{subject} has a fraction of the size of the earlier snapshot {full.snapshot_id[:8]}, "
-            f"which `skep volume restore --snapshot {full.snapshot_id[:8]}` takes"
-        )
 
 
 def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) -> list[str]:

@@ -10,6 +10,7 @@ from manager.reporting.finding import FindingSubject, is_recent
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.core.query import View
 from manager.state.objects.backup import BackupFailure, TrialRecord, VolumeBackup
+from manager.state.queries.volume_ids import is_backup_outdated
 from skep.api.access.redaction import hide_in_text
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -30,18 +31,27 @@ def check_proof(
             find_backup_settings(view, name, record.owner).trial_schedule
         )
 
-    retry = f"skep volume trial {name}"
+    is_outdated = bool(record.last_full or (trial and trial.failure)) and is_backup_outdated(
+        view, record
+    )
+    back_up = f"skep volume backup {name}"
+    retry = f"{back_up} && " * is_outdated + f"skep volume trial {name}"
     if trial and trial.failure and is_current(trial.failure):
-        message = f"the trial restore of its snapshot {trial.failed_snapshot_id[:8]} has failed: "
+        kind = "restore" if trial.has_failed_in_production else "trial restore"
+        message = f"the {kind} of its snapshot {trial.failed_snapshot_id[:8]} has failed: "
         message += hide_in_text(trial.failure.message)
         yield subject.report(Level.ERROR, "trial-failed", message, retry)
     elif trial and trial.obstacle and _is_lasting(trial) and is_current(trial.obstacle):
-        message = f"its backup could not be proven: {hide_in_text(trial.obstacle.message)}"
+        message = (
+            f"its last trial restore has proven nothing: {hide_in_text(trial.obstacle.message)}"
+        )
         yield subject.report(Level.WARNING, "backup-unproven", message, retry)
     is_relevant = record.schedule or is_recent(last.time_ns, now_ns)
     if record.last_full and is_relevant and not last.is_empty:  # `backup-empty` reports that
-        command = f"skep volume backups {name}"
-        yield subject.report(Level.WARNING, "backup-shrunk", describe_shrinkage(record), command)
+        message, command = describe_shrinkage(record), f"skep volume backups {name}"
+        if is_outdated:
+            message, command = "its last backup has shrunk, and is from before its restore", back_up
+        yield subject.report(Level.WARNING, "backup-shrunk", message, command)
 
 
 def _is_lasting(trial: TrialRecord) -> bool:

@@ -142,7 +142,7 @@ def _plan_replica(
     consumer = build_consumer(state, service, slot)
     is_database = any(v.dump or is_database_of(consumer, v.volume) for v in volumes)
     declared = [v.starts_in_trial for v in volumes if v.starts_in_trial is not None]
-    needs_more = needs_surroundings(consumer, restored)
+    needs_more = needs_surroundings(state, consumer, restored)
     starts = all(declared) if declared else is_database or not needs_more
     is_server = is_database or any(volume.stops for volume in volumes)
     return TrialReplica(
@@ -160,15 +160,17 @@ def _choose_node(state: State, trial: VolumeOperation, home_id: str, avoided_id:
     needs_home = any(load_repository(state, name).is_folder for name in trial.repositories) or any(
         mount.kind is DataKind.BIND for consumer in consumers for mount in consumer.mounts
     )
-    node_ids = [
-        node.id
+    nodes = [
+        node
         for node in list_suitable_nodes(state, consumers)
-        if is_schedulable(node) and has_engine_0_5(node) and (node.id == home_id or not needs_home)
+        if is_schedulable(node) and (node.id == home_id or not needs_home)
         if scope is None or may_run_on(scope, node)
     ]
-    if not node_ids:
-        nodes = get_node_name(state, home_id) if needs_home else "a node that suits the service"
-        raise Conflict(f"a trial needs {nodes} to take tasks, and to run Skep 0.5.0 or later")
+    if not nodes:
+        needed = get_node_name(state, home_id) if needs_home else "a node that suits the service"
+        raise Conflict(f"a trial needs {needed} to take tasks")
+    if not (node_ids := [node.id for node in nodes if has_engine_0_5(node)]):
+        raise Conflict(f"a trial needs Skep 0.5.0 or later: upgrade {nodes[0].display_name}")
     node_ids.sort(key=lambda node_id: (node_id != home_id, node_id))
     index = node_ids.index(avoided_id) + 1 if avoided_id in node_ids else 0
     return node_ids[index % len(node_ids)]

@@ -54,11 +54,22 @@ def _with_result(
 ) -> TrialRecord:
     trial, message = operation.trial, operation.message
     assert trial is not None
+    is_refuted = old.has_failed_in_production and old.failed_snapshot_id == snapshot_id
+    if is_refuted and old.failure and not any(replica.starts for replica in trial.replicas):
+        # Only a start can outweigh a failed start.
+        failure = count_failure(old.failure, old.failure.message, now_ns)
+        return replace(old, failure=failure, obstacle=None)
     if trial.outcome is TrialOutcome.PROVEN:
         return TrialRecord(proven_ns=now_ns, is_files_only=not trial.replicas)
     if trial.outcome is TrialOutcome.FAILED:
         failure = count_failure(old.failure, message, now_ns)
-        return replace(old, failure=failure, failed_snapshot_id=snapshot_id, obstacle=None)
+        return replace(
+            old,
+            failure=failure,
+            failed_snapshot_id=snapshot_id,
+            has_failed_in_production=is_refuted,
+            obstacle=None,
+        )
     return replace(
         old,
         obstacle=count_failure(old.obstacle, message, now_ns, is_cancelled=operation.is_cancelled),

@@ -78,7 +78,9 @@ def start_trial(tx: Transaction, location: DataLocation, operation_id: str) -> V
         if other.owner == trial.owner and location.name in other.subjects:
             if not other.is_cancelled and _is_current(tx, other, trial):
                 return other
-            tx.volume_operations.update(replace(other, is_cancelled=True))
+            tx.volume_operations.update(
+                replace(other, is_cancelled=True, notes=["a newer trial has replaced it"])
+            )
     return start_operation(tx, trial)
 
 

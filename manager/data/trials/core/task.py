@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from manager.data.operations.core.staged_tasks import READABLE_LOG, redirect_mount
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.mounts import list_data_mounts, to_data_mount
-from manager.orchestrator.core.dependencies import parse_dependencies
+from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.runs.core.one_off import build_one_off
 from manager.runs.core.placement import TaskLocation
 from manager.services.core.backup_mounts import list_volume_names
@@ -48,11 +48,11 @@ def build_consumer(state: State, service: Service, slot: int) -> VolumeConsumer:
     return VolumeConsumer(spec=spec, stack=stack, has_auto_claims=False, slot=slot, mounts=mounts)
 
 
-def needs_surroundings(replica: VolumeConsumer, restored: Collection[str]) -> bool:
+def needs_surroundings(state: State, replica: VolumeConsumer, restored: Collection[str]) -> bool:
     """Return whether a service uses more than a trial offers: other services, data or the host."""
     spec = replica.spec
     return (
-        any(other.condition is not Condition.COMPLETE for other in parse_dependencies(spec))
+        _depends_on_server(state, spec)
         or any(name.startswith(_HOST_LABELS) for name in spec.Labels)
         or any(map(_reaches_host, list_mounts(spec.TaskTemplate)))
         or any(
@@ -60,6 +60,18 @@ def needs_surroundings(replica: VolumeConsumer, restored: Collection[str]) -> bo
             for mount in replica.mounts
         )
     )
+
+
+def _depends_on_server(state: State, spec: ServiceSpec) -> bool:
+    """Return whether a service waits for a running one, also through a job such as a migration."""
+    specs = [spec]
+    for dependent in specs:
+        for dependency in parse_dependencies(dependent):
+            if dependency.condition is not Condition.COMPLETE:
+                return True
+            job = find_service(state, dependent, dependency.name)
+            specs += [job.spec] if job and job.spec not in specs else []
+    return False
 
 
 def build_trial_task(

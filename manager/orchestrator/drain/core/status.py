@@ -23,6 +23,7 @@ from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.behavior_changes import DRAIN_ORDER
 from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
+from skep.api.types.runs import TRIAL_LABEL
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
 
@@ -88,6 +89,8 @@ def _summarize(view: View, node: Node, remaining: list[DrainTask]) -> str:
 
 def _to_drain_task(task: Task, reason: str) -> DrainTask:
     name = task.slot_name if task.slot else task.service_name
+    if TRIAL_LABEL in task.service_labels:
+        name = f"trial of {task.service_name}"
     return DrainTask(ID=task.id, Name=name, Reason=reason)
 
 

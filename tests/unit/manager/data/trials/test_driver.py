@@ -4,14 +4,16 @@ import pytest
 
 from manager.access.core.identities import store_policy
 from manager.data.operations.queries import list_operations
+from manager.data.restores.core.doubts import record_failed_start
 from manager.data.restores.restore import restore_volume
 from manager.state.core.additions import FIELDS
-from skep.api.errors import NotFound
+from skep.api.errors import Conflict, NotFound
 from skep.api.ids import new_object_id
 from skep.api.types import volume_steps as steps
 from skep.api.types.containers import Mount
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.restores import VolumeRestoreRequest
+from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.tasks import TaskState
 from skep.api.wire_version import compute_min_version
 from tests.unit.manager.data.backups.world import volume
@@ -121,7 +123,10 @@ def test_failed_trial_keeps_the_older_snapshots_and_warns_a_restore(world):
     world.check(Prune=True)
 
     assert (len(world.restic.snapshots), world.problems) == (2, FAILED)
-    assert "has failed its trial restore" in plan_restore(world, DryRun=True).Warnings[0]
+    with pytest.raises(Conflict, match="name it with --snapshot"):
+        plan_restore(world)
+    plan = plan_restore(world, DryRun=True, Snapshot=world.restic.snapshots[-1].ID)
+    assert "has failed a trial" in plan.Warnings[0]
     world.errors.clear()
     world.try_backup()
     world.check(Prune=True)
@@ -256,3 +261,26 @@ def test_trial_ends_when_its_stack_leaves_the_snapshots_scope(world):
     world.call(world.env.store.update(lambda tx: store_policy(tx, policy, new_object_id)))
 
     assert (world.finish([status])[0].phase, world.list_taken(steps.ExamineTask)) == ("failed", [])
+
+
+@pytest.mark.parametrize("job_labels", [{}, {"skep.depends_on": "queue"}])
+def test_service_is_not_started_if_its_job_depends_on_a_server(world, job_labels):
+    job = app("migrate", mode=ServiceMode(ReplicatedJob=ReplicatedJob()), labels=job_labels)
+    world.run(
+        image="v1", others=[app("queue"), job], labels={"skep.depends_on": "migrate:complete"}
+    )
+
+    assert len(world.try_backup().trial.replicas) == (0 if job_labels else 1)
+
+
+def test_trial_of_the_files_does_not_clear_a_snapshot_on_which_the_service_has_failed(world):
+    world.run(trial_start="false")
+    restore = world.try_backup().restore
+    world.call(world.env.store.update(lambda tx: record_failed_start(tx, restore, "it crashed")))
+
+    world.try_backup()
+
+    assert world.problems == FAILED
+    world.back_up("shop_rows")
+    world.try_backup()
+    assert world.problems == []

@@ -1,0 +1,59 @@
+"""Remember that a snapshot has failed, and keep a restore from choosing a doubtful one unasked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from manager.data.backups.core.schedule import count_failure
+from manager.orchestrator.claims.core.consumers import State
+from manager.state.core.transaction import Transaction
+from manager.state.objects.backup import TrialRecord
+from manager.state.objects.restore import Restore
+from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.volume_ids import find_backup_record
+from skep.api.behavior_changes import DOUBTFUL_SNAPSHOTS
+from skep.api.errors import Conflict
+from skep.api.types.restores import VolumeRestoreRequest
+from skep.process.times import from_api_time
+
+
+def iter_doubts(state: State, restore: Restore) -> Iterator[str]:
+    """Name the snapshots that have failed a restore, or were taken after the data had shrunk."""
+    for snapshot in filter(None, (volume.snapshot for volume in restore.volumes)):
+        if (record := find_backup_record(state, snapshot.Volume, snapshot.Owner)) is None:
+            continue
+        subject, full = f"the snapshot {snapshot.ID[:8]} of {snapshot.Volume}", record.last_full
+        if record.trial and record.trial.failed_snapshot_id == snapshot.ID:
+            yield f"{subject} has failed a trial or a restore"
+        time_ns = from_api_time(snapshot.Time)
+        if full and snapshot.SizeBytes < full.size_bytes and time_ns > full.time_ns:
+            yield f"{subject} is much smaller than the earlier snapshot {full.snapshot_id[:8]}"
+
+
+def check_doubts(state: State, request: VolumeRestoreRequest, restore: Restore) -> None:
+    """Refuse to replace data with a doubtful snapshot that was not named. Errors: Conflict."""
+    if request.Snapshot or not request.Replace or is_change_disabled(state, DOUBTFUL_SNAPSHOTS):
+        return
+    if doubts := "; ".join(iter_doubts(state, restore)):
+        raise Conflict(
+            f"{doubts}: choose a snapshot from `skep volume backups {request.Volume}`, and name it "
+            "with --snapshot"
+        )
+
+
+def record_failed_start(tx: Transaction, restore: Restore, cause: str) -> None:
+    """Mark a volume's last backup as failed, if its own services have not started on it."""
+    for volume in restore.volumes:
+        record, snapshot = find_backup_record(tx, volume.name, volume.owner), volume.snapshot
+        if record and record.last_good and snapshot and record.last_good.snapshot_id == snapshot.ID:
+            old = record.trial or TrialRecord()
+            trial = replace(
+                old,
+                failure=count_failure(old.failure, cause, tx.now_ns),
+                failed_snapshot_id=snapshot.ID,
+                has_failed_in_production=True,
+                obstacle=None,
+            )
+            tx.volume_backups.update(replace(record, trial=trial))
