@@ -15,6 +15,8 @@ export interface AccessScope {
   Secrets?: Array<string>;
   Configs?: Array<string>;
   Volumes?: Array<string>;
+  ID?: string;
+  InheritedStacks?: Array<string>;
 }
 
 export interface AppArmorOptions {
@@ -42,6 +44,7 @@ export interface AuditRecord {
   Object: string;
   ObjectID: string;
   Stack: string;
+  ScopeID: string;
   Details: Record<string, unknown>;
   Result: string;
   Status: number;
@@ -381,6 +384,8 @@ export interface ListedVolume {
   Copies: Array<ListedCopy>;
   LastBackup: string;
   BackupProblem: string;
+  LastProven: string;
+  IsFilesOnly: boolean;
 }
 
 export interface ManagerReport {
@@ -1131,7 +1136,7 @@ export interface VolumeListing {
 
 export interface VolumeOperationStatus {
   ID: string;
-  Kind: "move" | "backup" | "restore" | "check" | "prune" | "cluster backup";
+  Kind: "move" | "backup" | "restore" | "check" | "prune" | "cluster backup" | "trial";
   Phase: "preparing" | "stopping" | "finishing" | "starting" | "completed" | "failed";
   Volumes: Array<string>;
   Services: Array<string>;
