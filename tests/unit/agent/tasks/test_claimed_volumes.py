@@ -29,7 +29,7 @@ def build_task(claimed):
 
 
 async def test_missing_volume_stops_the_task() -> None:
-    with pytest.raises(ClaimedVolumeMissing, match=r"data-1 is missing.*volume release db\.1"):
+    with pytest.raises(ClaimedVolumeMissing, match=r"data-1 is missing.*claim release db\.1"):
         await check_claimed_volumes(FakeExecutor(), build_task("old,data-1"), CONTAINER)
 
 
