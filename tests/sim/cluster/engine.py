@@ -54,7 +54,7 @@ class Container:
 
     @property
     def service(self) -> str:
-        return self.spec.request.Labels[f"{LABEL_PREFIX}service.name"]
+        return (self.spec.request.Labels or {}).get(f"{LABEL_PREFIX}service.name", "")
 
     @property
     def task_id(self) -> str:
@@ -76,7 +76,7 @@ class Container:
             service=self.service,
             image=self.image,
             command=tuple(request.Cmd or ()),
-            accesses=build_accesses(self.image, mounts, request.Labels),
+            accesses=build_accesses(self.image, mounts, request.Labels or {}),
         )
 
 
