@@ -90,7 +90,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = [test for file in chain(shared_files, other_files) for test in files[file]]
 
     worker = getattr(config, "workerinput", {})
-    if worker.get("workerid") == "gw0":
+    if worker.get("workerid") == "gw0" and "groups_file" in worker:
         groups = {file.nodeid: name for name, group in swarms.items() for file in group}
         Path(worker["groups_file"]).write_text(json.dumps(groups))
 
