@@ -22,6 +22,7 @@ from skep.api.types.claims import (
     list_claimable_volumes,
     parse_claim_names,
 )
+from skep.api.types.containers import Mount
 from skep.api.types.runs import ONE_OFF_LABEL, TRIAL_LABEL
 from skep.api.types.tasks import TaskState
 
@@ -46,11 +47,9 @@ def with_image_volumes(
     request, host_config = container.request, container.request.HostConfig
     if KEEPS_ANONYMOUS_LABEL not in task.ServiceLabels or not host_config:
         return container
-    paths = executor.list_image_volumes(request.Image, container.owner, container.confinement)
-    mounts = host_config.Mounts or []
-    if not (added := build_image_mounts(task.ServiceName, task.Slot, paths, mounts)):
+    if not (added := _list_image_mounts(executor, task, container)):
         return container
-    host_config = replace(host_config, Mounts=[*mounts, *added])
+    host_config = replace(host_config, Mounts=[*(host_config.Mounts or []), *added])
     # The managers learn of these volumes only from the slot's first container.
     is_replica = ONE_OFF_LABEL not in task.ServiceLabels
     labels = request.Labels or {}
@@ -67,15 +66,22 @@ def with_staged_image_volumes(
     if not (label := task.ServiceLabels.get(TRIAL_LABEL)) or not host_config:
         return container
     staged = dict(pair.partition("=")[::2] for pair in label.split(","))
-    paths = executor.list_image_volumes(request.Image, container.owner, container.confinement)
-    mounts = host_config.Mounts or []
     added = [
         replace(mount, Source=staged[mount.Source])
-        for mount in build_image_mounts(task.ServiceName, task.Slot, paths, mounts)
+        for mount in _list_image_mounts(executor, task, container)
         if mount.Source and mount.Source in staged
     ]
-    host_config = replace(host_config, Mounts=[*mounts, *added])
+    host_config = replace(host_config, Mounts=[*(host_config.Mounts or []), *added])
     return replace(container, request=replace(request, HostConfig=host_config))
+
+
+def _list_image_mounts(
+    executor: Executor, task: AssignedTask, container: TaskContainer
+) -> list[Mount]:
+    request = container.request
+    paths = executor.list_image_volumes(request.Image, container.owner, container.confinement)
+    mounts = request.HostConfig.Mounts if request.HostConfig else None
+    return build_image_mounts(task.ServiceName, task.Slot, paths, mounts or [])
 
 
 async def check_claimed_volumes(
