@@ -13,7 +13,7 @@ from functools import partial
 from typing import NamedTuple
 
 from tests.sim.cluster.faults import FAULTS
-from tests.sim.cluster.schedule import DURATION_S, Schedule
+from tests.sim.cluster.schedule import DURATION_S, Schedule, run_data_episode
 from tests.sim.cluster.status import LATE_EVENT
 from tests.sim.cluster.world import World
 
@@ -27,15 +27,18 @@ class Outcome(NamedTuple):
     cpu_s: float
 
 
+async def _run_scenario(options: argparse.Namespace, world: World) -> None:
+    if options.data:
+        await run_data_episode(world, options.fault)
+    else:
+        await Schedule(world, options.duration, rest_s=options.rest, faults=options.fault).run()
+
+
 def run_seed(options: argparse.Namespace, seed: int) -> Outcome:
     """Run one seed."""
     world, failure, started_s = World(seed), "", time.process_time()
     try:
-        world.run(
-            lambda _: Schedule(
-                world, options.duration, rest_s=options.rest, faults=options.fault
-            ).run()
-        )
+        world.run(partial(_run_scenario, options))
     except Exception as error:
         failure = "".join(traceback.format_exception(error, limit=-6))
     steps = world.trace.steps
@@ -57,6 +60,7 @@ def _parse_options() -> argparse.Namespace:
     add("--rest", type=float, default=0, help="simulated seconds between two episodes")
     add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
     add("--fault", action="append", default=[], choices=FAULTS, help="overlap only these faults")
+    add("--data", action="store_true", help="run only backups, restores and second writers")
     add("--trace", action="store_true", help="print all steps")
     add("--keep-going", action="store_true", help="do not stop at the first failure")
     return parser.parse_args()

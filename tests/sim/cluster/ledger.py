@@ -7,11 +7,13 @@ history. The checks compare that history with the operator's commands, and never
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import count
 
 from skep.api.types.stacks import NAMESPACE_LABEL
+from tests.sim.cluster import second_writers
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.faults import FAULTS
@@ -65,6 +67,7 @@ class Ledger:
         self._may_switch_to: Callable[[list[int]], bool] = lambda _: False
         self._home = cluster.machines[0]
         oracle.on_start[LEDGER] = self._on_start
+        oracle.permitted_writers[ROWS] = Counter([LEDGER])
 
     async def install(self) -> None:
         await self._cluster.request(
@@ -85,6 +88,7 @@ class Ledger:
         for _ in range(self._random.randint(1, 2)):
             for command in self._random.choices(commands, (3, 2, 3, 1, 2), k=3):
                 await command()
+            await self.provoke_second_writer()
             await self.lose_node()
 
     async def back_up(self) -> None:
@@ -128,6 +132,21 @@ class Ledger:
             name, writes = self._random.choice(copies)
             await self._restore([*writes], Copy=name)
 
+    async def provoke_second_writer(self) -> None:
+        """Make mistakes that would start a second writer, perhaps beside a fault."""
+        mistakes = (
+            second_writers.deploy_second_stack,
+            second_writers.create_second_service,
+            second_writers.restart_containers,
+        )
+        for mistake in self._random.sample(mistakes, 2):
+            with suppress(ApiError):
+                await mistake(self._cluster, ROWS)
+        await self._maybe_strike()
+        await asyncio.sleep(5)
+        await second_writers.remove_second_service(self._cluster)
+        await self._wait_running()
+
     async def lose_node(self) -> bool:
         """Recover the database's node, and then let it return; return whether that has worked."""
         lost, last, chosen = self._home, self.data, self._chosen
@@ -162,6 +181,15 @@ class Ledger:
             await self._cluster.request("POST", path, body)
         except ApiError as error:
             self._cluster.world.trace.add("user", "is refused", str(error))
+        await self._maybe_strike()
+        ended = [o for id_, o in (await self._wait_idle()).items() if id_ not in known]
+        for operation in ended:
+            self._cluster.world.trace.add(
+                "user", f"sees a {operation['Phase']} {operation['Kind']}", operation["Message"]
+            )
+        return any(operation["Phase"] == "completed" for operation in ended)
+
+    async def _maybe_strike(self) -> None:
         if self._faults and self._random.random() < 0.5:
             await asyncio.sleep(self._random.uniform(0, self._random.choice((8, 20))))
             machines = [
@@ -175,12 +203,6 @@ class Ledger:
             )
             self._cluster.world.trace.add("fault", kind, f"on {machine}")
             await FAULTS[kind](self._cluster, machine, self._random.choice((0.5, 3, 25)))
-        ended = [o for id_, o in (await self._wait_idle()).items() if id_ not in known]
-        for operation in ended:
-            self._cluster.world.trace.add(
-                "user", f"sees a {operation['Phase']} {operation['Kind']}", operation["Message"]
-            )
-        return any(operation["Phase"] == "completed" for operation in ended)
 
     async def _wait_idle(self) -> dict[str, dict]:
         """Return the database's operations by id, once all have ended."""

@@ -31,6 +31,12 @@ _FAULT_DURATIONS_S = (0.5, 3, 10, 25, 60)
 _SHORT_FAULT_S = 3.0
 
 
+async def run_data_episode(world: World, faults: Sequence[str] = ()) -> None:
+    """Run only the episode of `ledger.py`, on a smaller cluster."""
+    cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
+    await Ledger(cluster, Oracle(cluster), faults or [*FAULTS]).run_episode()
+
+
 class Schedule:
     """Installs the application on a new cluster, and runs episodes for at least `duration_s`.
 

@@ -31,17 +31,17 @@ async def deploy(cluster: Cluster, *services: dict) -> None:
     await cluster.request("POST", f"/stacks/{name}/deploy", {"Spec": spec})
 
 
-async def deploy_second_stack(cluster: Cluster) -> None:
-    await deploy(cluster, build_service(STAGING))
+async def deploy_second_stack(cluster: Cluster, volume: str = DATA) -> None:
+    await deploy(cluster, build_service(STAGING, volume))
 
 
-async def create_second_service(cluster: Cluster) -> None:
+async def create_second_service(cluster: Cluster, volume: str = DATA) -> None:
     """Act as `docker stack deploy`, which has no plan."""
-    spec = build_service(STAGING)
+    spec = build_service(STAGING, volume)
     # The scheduler does not hold back a service that is exempt from homes, so the node must.
     if cluster.world.random.random() < 0.5:
         spec["Labels"]["skep.stateful"] = "false"
-    home = next(machine for machine in cluster.machines if DATA in machine.engine.volumes)
+    home = next(machine for machine in cluster.machines if volume in machine.engine.volumes)
     spec["TaskTemplate"]["Placement"] = {"Constraints": [f"node.hostname=={home.name}"]}
     await cluster.request("POST", "/services/create", spec)
 
@@ -64,11 +64,11 @@ async def scale_to_two(cluster: Cluster, name: str = DATABASE) -> None:
     await cluster.request("POST", target, service["Spec"] | {"Mode": mode})
 
 
-async def restart_containers(cluster: Cluster) -> None:
+async def restart_containers(cluster: Cluster, volume: str = DATA) -> None:
     """Run `docker restart` on the database's running container, and `docker start` on the rest."""
     for machine in cluster.machines:
         engine = machine.engine
-        for container in [c for c in engine.containers.values() if DATA in c.volumes]:
+        for container in [c for c in engine.containers.values() if volume in c.volumes]:
             if machine.daemon.process.is_alive:
                 command = engine.restart_by_hand if container.is_running else engine.start_by_hand
                 cluster.world.trace.add("user", command.__name__, str(container))
