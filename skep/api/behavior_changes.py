@@ -862,10 +862,21 @@ TRIAL_RESTORES: Final = BehaviorChange(
     level=CompatibilityLevel.V0_5,
 )
 DOUBTFUL_SNAPSHOTS: Final = BehaviorChange(
-    "`skep volume restore --replace`, with a snapshot that has shrunk, or has failed a restore",
+    "a restore with `--replace` or a recovery, from a snapshot that has shrunk or failed a restore",
     "takes it, at most with a warning",
-    "needs `--snapshot`",
+    "needs `--snapshot` or `--from-backups`",
     level=CompatibilityLevel.V0_5,
+)
+RESTORES_GO_FIRST: Final = BehaviorChange(
+    "a restore or a recovery of a volume whose backup is running",
+    "is refused",
+    "cancels the backup, unless that has stopped the tasks or belongs to a deploy",
+    level=CompatibilityLevel.V0_5,
+)
+DISCARDED_VOLUMES: Final = _corrected_in_0_5(
+    "the backups of a lost volume, after the release of its home",
+    "count for the new, empty volume",
+    "do not count for it, and a recovery takes them only with `--from-backups`",
 )
 SHRUNKEN_BACKUPS: Final = _corrected_in_0_5(
     "a backup with less than a quarter of the size of the one before",

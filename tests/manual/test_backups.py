@@ -100,6 +100,7 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
     wait_until(lambda: count_backups() > before, "a scheduled backup", 180)
     label("skep.backup.schedule=off")
     label("skep.backup.keep=1")
+    label("skep.backup.trial=off")  # otherwise, the last proven snapshot stays too
 
     output = shell.run(manager, example("back-up-data.md", "check"), timeout_s=240)
 

@@ -153,7 +153,7 @@ def _admit_backup_record(
     old: VolumeBackup | BackupRepository | None,
     new: VolumeBackup | BackupRepository | None,
 ) -> None:
-    """Accept the reset of a repository, which is a user's only way to change these records."""
+    """Accept the reset of a repository, and the removal or release of a volume."""
     for record in filter(None, (old, new)):
         review.rights.require("update", "claim", get_owner(record))
 

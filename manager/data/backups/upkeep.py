@@ -55,7 +55,7 @@ class PruneDriver(_UpkeepDriver):
         if ids := run.operation.forgotten_ids:
             # No record may promise a snapshot that is gone, so the records go first.
             await run.store.update(partial(forget_backups, snapshot_ids={*ids}))
-            await run.report(f"deleting {len(ids)} snapshots of {name}")
+            await run.report(f"deleting the selected snapshots of {name}")
         else:
             ids = list_expired_ids(run.view(), name, past)
             await run.report(f"deleting the expired snapshots of {name}")

@@ -15,6 +15,7 @@ from manager.access.core.view import ScopedView
 from manager.data.listing.core.prune import check_request, plan_prune
 from manager.data.listing.core.removal import plan_removal, release_home
 from manager.data.listing.core.rows import Answers, compile_filters, group_volumes, render_rows
+from manager.orchestrator.claims.core.discards import record_discard
 from manager.reporting.search import SummaryQuery
 from manager.routing.dependencies import Cluster, Query, body
 from manager.routing.env import ClusterEnv
@@ -125,6 +126,8 @@ async def post_cluster_volume_removal(
     annotate(request.scope, stack=removal.Stack, nodes=sorted({item.Node for item in removal.Data}))
 
     def release(tx: Transaction) -> None:
+        if home is not None or not remove.Node:
+            record_discard(tx, removal.Volume, removal.Stack)
         if home is not None:
             release_home(tx, removal.Volume, home)
 

@@ -9,17 +9,19 @@ from msgspec.structs import replace
 
 from manager.data.core.locations import may_list
 from manager.data.operations.core.machine import request_cancellation
-from manager.data.operations.core.tasks import list_tasks
+from manager.data.operations.core.tasks import START_TIMEOUT_S, list_tasks
 from manager.data.operations.loop import OperationLoop
 from manager.orchestrator.claims.core.consumers import State
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
+from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, NotFound
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationPhase, VolumeOperationStatus
 from skep.api.types.volume_steps import StepEvent
 from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
@@ -63,7 +65,6 @@ def render_operation(
 ) -> VolumeOperationStatus:
     """Return the API object of an operation."""
     tasks = list_tasks(state, operation) if operation.is_active else []
-    is_rolling_back = operation.is_active and bool(operation.rollback_cause and operation.message)
     return VolumeOperationStatus(
         ID=operation.id,
         Kind=operation.kind,
@@ -73,7 +74,7 @@ def render_operation(
         Repository=operation.repository,
         SourceNode=get_node_name(state, operation.source_node_id),
         TargetNode=get_node_name(state, operation.target_node_id),
-        Message="rolling back: " * is_rolling_back + operation.message,
+        Message=_describe_progress(operation, tasks),
         Notes=operation.notes,
         Drains=[get_node_name(state, node_id) for node_id in operation.drains],
         DoneBytes=progress.DoneBytes if progress else 0,
@@ -81,6 +82,22 @@ def render_operation(
         CreatedAt=to_api_time(operation.sequence),
         UpdatedAt=to_api_time(operation.meta.updated_ns or operation.sequence),
     )
+
+
+def _describe_progress(operation: VolumeOperation, tasks: list[Task]) -> str:
+    """Return an operation's message, and mention a rollback that runs or may follow."""
+    message, restore = operation.message, operation.restore
+    if not (message and restore and operation.is_active):
+        return message
+    if operation.rollback_cause:
+        return f"rolling back: {message}"
+    fallback = None if restore.skips_rollback else restore.fallback
+    awaits_health = operation.phase is VolumeOperationPhase.STARTING and any(
+        task.status.State is TaskState.STARTING for task in tasks
+    )
+    if awaits_health and fallback and fallback.volumes and not fallback.broken_slots:
+        return f"{message} (rolls back unless healthy within {START_TIMEOUT_S / 60:g} minutes)"
+    return message
 
 
 def _render_with_progress(env: DataEnv, operation: VolumeOperation) -> VolumeOperationStatus:

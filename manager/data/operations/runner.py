@@ -14,6 +14,7 @@ from manager.data.operations.cleanups import finish_cleanups, try_cleanups
 from manager.data.operations.core.machine import end_operation, stop_tasks, switch_claims
 from manager.data.operations.core.pulls import create_pull_tasks, explain_pulls
 from manager.data.operations.core.tasks import (
+    START_TIMEOUT_S,
     assess_start,
     explain_delayed_stop,
     explain_trials,
@@ -36,7 +37,6 @@ RETRY_TIMEOUT_S: Final = 120.0
 HELD_RETRY_TIMEOUT_S: Final = 20.0
 """The same while the tasks are stopped: a failure starts them again."""
 _WAIT_TIMEOUT_S: Final = 3600.0
-_START_TIMEOUT_S: Final = 600.0
 _TRIAL_TIMEOUT_S: Final = 30.0
 _CLEANUP_TIMEOUT_S: Final = 10.0
 _CANCEL_POLL_S: Final = 0.2
@@ -124,10 +124,10 @@ class Runner:
         try:
             # Only the replicas that have worked on the old data decide on a rollback.
             if fallback and fallback.broken_slots:
-                await run.wait_while(partial(explain, fallback.broken_slots), _START_TIMEOUT_S)
-            await run.wait_while(partial(explain, ()), _START_TIMEOUT_S)
+                await run.wait_while(partial(explain, fallback.broken_slots), START_TIMEOUT_S)
+            await run.wait_while(partial(explain, ()), START_TIMEOUT_S)
             await self._driver.confirm_start(run)
-            await run.wait_while(partial(explain, ()), _START_TIMEOUT_S)
+            await run.wait_while(partial(explain, ()), START_TIMEOUT_S)
         except Conflict as error:
             change = partial(self._driver.on_failed_start, cause=error.message)
             if (await run.update(change)).phase is Phase.STARTING:

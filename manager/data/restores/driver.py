@@ -18,6 +18,8 @@ from manager.data.restores.core.progress import (
     settle_claims,
 )
 from manager.data.restores.core.rollback import (
+    block_rollback,
+    may_be_mixed,
     record_fallback,
     roll_back,
     settle_failed_start,
@@ -28,6 +30,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
+from skep.api.errors import Unavailable
 from skep.api.types.volume_steps import (
     CheckInstall,
     DiscardStaging,
@@ -56,22 +59,17 @@ class RestoreDriver(Driver):
 
     async def finish(self, run: OperationRun) -> None:
         """Give the staging volumes their names: all of them, or none."""
-        if not get_restore(run.operation).is_installing:
-            await _check_installs(run, is_final=True)
-            await run.update(_begin_install)
-        operation = run.operation
-        for index in range(len(get_restore(operation).volumes)):
-            try:
-                await _install(run, index)
-            except StepFailed as error:
-                fallback, installed = get_restore(operation).fallback, operation.volumes[:index]
-                names = [name for name in installed if fallback and name in fallback.volumes]
-                if not (names and operation.is_irreversible):
-                    raise
-                # The tasks must not start on a mix of old and new data.
-                await run.update(partial(roll_back, names=names, cause=error.message))
-                await self.finish(run)
-                return
+        try:
+            await _install_all(run)
+        except StepFailed as error:
+            if not may_be_mixed(run.view(), run.operation):
+                raise
+            # A start on the mix could damage the old data too.
+            await run.update(block_rollback)
+            raise Unavailable(
+                f"{error.message}; the tasks stay stopped until all their old data is back, or "
+                f"until `skep volume cancel {run.id[:12]}`"
+            ) from error
 
     def on_switch(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Bind the claims to the restored volumes, unless the lost node has come back."""
@@ -126,6 +124,25 @@ async def _retire_old_data(run: OperationRun) -> None:
                 Name=volume.name, Sequence=operation.sequence - 1, KeptName=volume.copy
             )
             await run.step(operation.target_node_id, step, KeptCopy)
+
+
+async def _install_all(run: OperationRun) -> None:
+    if not get_restore(run.operation).is_installing:
+        await _check_installs(run, is_final=True)
+        await run.update(_begin_install)
+    operation = run.operation
+    for index in range(len(get_restore(operation).volumes)):
+        try:
+            await _install(run, index)
+        except StepFailed as error:
+            fallback, installed = get_restore(operation).fallback, operation.volumes[:index]
+            names = [name for name in installed if fallback and name in fallback.volumes]
+            if not (names and operation.is_irreversible):
+                raise
+            # The tasks must not start on a mix of old and new data.
+            await run.update(partial(roll_back, names=names, cause=error.message))
+            await _install_all(run)
+            return
 
 
 async def _install(run: OperationRun, index: int) -> None:

@@ -66,7 +66,9 @@ async def load_dump(
         raise StepLacksSpace(f"the dump cannot be loaded: {_explain_failure(task)}")
     if task is None or task.status.State is not TaskState.COMPLETE:
         await run.keep_output(await read_last_lines(run, task))
-        raise Conflict(f"the command of {BACKUP_LOAD.name} has failed: {_explain_failure(task)}")
+        is_stopped = task is None or task.desired_state > TaskState.COMPLETE
+        outcome = "was interrupted" if is_stopped else "has failed"
+        raise Conflict(f"the command of {BACKUP_LOAD.name} {outcome}: {_explain_failure(task)}")
     if paths := list_other_paths(service, [*targets.values()]):
         output = "\n".join(await read_last_lines(run, task))
         for note in map(describe_lost_writes, paths):

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.binding import has_container, store_claim
 from manager.orchestrator.claims.core.consumers import (
     State,
@@ -15,6 +16,7 @@ from manager.orchestrator.claims.core.consumers import (
     list_consumer_claims,
     uses_claim,
 )
+from manager.orchestrator.claims.core.discards import record_discard
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.placement import (
     describe_serving,
@@ -205,6 +207,10 @@ def _record_release(tx: Transaction, claim: Claim) -> None:
         if not volume.startswith("/") and not list_volume_claims(tx, volume, claim.owner):
             tombstone_id = source_claim_id(claim.realm, volume)
             store_claim(tx, Claim(id=tombstone_id, owner=claim.owner, source=volume))
+            # If the volume is within reach, the tasks may well start on it again.
+            is_missing = has_volume(tx, claim.node_id, volume) is False
+            if is_missing or not is_up(tx.nodes.get(claim.node_id)):
+                record_discard(tx, volume, claim.owner)
 
 
 def _get_slot_state(view: View, claim: Claim) -> tuple[ClaimState, str]:

@@ -98,7 +98,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
-    VolumeBackup: {"last_full": 5, "trial": 5, "former_scope_id": 5},
+    VolumeBackup: {"last_full": 5, "trial": 5, "former_scope_id": 5, "is_discarded": 5},
     VolumeOperation: {
         "forgotten_ids": 5,
         "former_scope_id": 5,
@@ -112,7 +112,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     BackupParameters: {"is_live": 5},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},
-    Restore: {"fallback": 5, "skips_rollback": 5},
+    Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5},
     AccessSettings: {"former_scopes": 5, "handovers": 5},
     AccessScope: {"ID": 5, "InheritedStacks": 5},
     Claim: {"source": 4, "reserved": 4, "restores": 5},

@@ -54,9 +54,10 @@ class BackupFailure(Struct, frozen=True, kw_only=True):
 
 
 class TrialRecord(Struct, frozen=True, kw_only=True):
-    """The results of a volume's trial restores. A success clears all but the first two fields.
+    """The results of a volume's trial restores. A success clears all but the first three fields.
 
     proven_ns:        the end of the last successful trial; 0 if there was none.
+    proven_id:        the snapshot of that trial.
     is_files_only:    that trial has run neither a service nor a query.
     failure:          why the snapshot `failed_snapshot_id` does not work.
     has_failed_in_production:  a real restore of that snapshot was rolled back.
@@ -65,6 +66,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
     """
 
     proven_ns: int = 0
+    proven_id: str = ""
     is_files_only: bool = False
     failure: BackupFailure | None = None
     failed_snapshot_id: str = ""
@@ -82,6 +84,7 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     failure:         None once a backup has succeeded.
     last_full:       the last backup before they shrank to a fraction, until a user accepts that.
     former_scope_id: the scope that keeps these backups, after `owner` has left it.
+    is_discarded:    a user has deleted the volume, or given it up, since its last good backup.
     """
 
     volume: str = ""
@@ -94,6 +97,7 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     failure: BackupFailure | None = None
     last_full: GoodBackup | None = None
     trial: TrialRecord | None = None
+    is_discarded: bool = False
 
 
 class Upkeep(Struct, frozen=True, kw_only=True):

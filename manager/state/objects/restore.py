@@ -77,6 +77,7 @@ class Restore(Struct, frozen=True, kw_only=True):
     is_installing:   the target node may have installed some of the volumes.
     fallback:        set when the tasks stop; None if the old data is lost.
     skips_rollback:  the user wants the restored data even if the services fail on it.
+    is_blocked:      the node has refused to install the old data of a rollback.
     """
 
     volumes: list[RestoredVolume] = field(default_factory=list)
@@ -87,3 +88,4 @@ class Restore(Struct, frozen=True, kw_only=True):
     is_installing: bool = False
     fallback: Fallback | None = None
     skips_rollback: bool = False
+    is_blocked: bool = False

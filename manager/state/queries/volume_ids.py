@@ -95,6 +95,14 @@ def is_backup_outdated(state: View | Transaction, record: VolumeBackup) -> bool:
     )
 
 
+def is_backup_of_predecessor(state: View | Transaction, record: VolumeBackup) -> bool:
+    """Return whether a record describes a discarded volume, which was not restored since."""
+    return record.is_discarded and not any(
+        record.volume in claim.restores
+        for claim in list_volume_claims(state, record.volume, record.owner)
+    )
+
+
 def list_volume_operations(
     state: View | Transaction, name: str, stack: str
 ) -> list[VolumeOperation]:

@@ -22,6 +22,7 @@ class SnapshotStatus(Struct, frozen=True, kw_only=True):
     AgeSeconds:  by the leader's clock.
     SetVolumes:  the volumes that were backed up together, if there were several.
     IsIncomplete:  one of them has no snapshot, so the backup does not count.
+    IsProven, HasFailed:  in a listing, mark the last snapshots to pass and to fail a trial.
     """
 
     ID: str
@@ -37,6 +38,8 @@ class SnapshotStatus(Struct, frozen=True, kw_only=True):
     SizeBytes: int = 0
     SetVolumes: list[str] = field(default_factory=list)
     IsIncomplete: bool = False
+    IsProven: bool = False
+    HasFailed: bool = False
 
 
 class SnapshotList(Struct, frozen=True, kw_only=True):

@@ -132,3 +132,4 @@ class VolumeRemoval(Struct, frozen=True, kw_only=True):
     Stack: str = ""
     Home: str = ""
     Data: list[RemovedData] = field(default_factory=list)
+    HasBackups: bool = False

@@ -24,8 +24,9 @@ def record_success(
 ) -> VolumeBackup:
     """Store a volume's last good backup, and return its record."""
     record = _get_record(tx, volume, owner)
-    if record.last_good and record.last_good.repository != backup.repository:
-        record = replace(record, trial=None)  # the new repository is yet to be proven
+    is_new_repository = record.last_good and record.last_good.repository != backup.repository
+    if is_new_repository or record.is_discarded:
+        record = replace(record, trial=None, is_discarded=False)  # earlier trials prove nothing
     if volume != CLUSTER_STATE and tx.schema >= FIELDS[VolumeBackup]["last_full"]:
         record = replace(record, last_full=None if accepts_size else find_last_full(record, backup))
     _store(tx, record := replace(record, last_good=backup, failure=None))

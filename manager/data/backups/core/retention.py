@@ -47,7 +47,8 @@ def select_dispensable(
     snapshots: Sequence[Snapshot], settings: BackupSettings, record: VolumeBackup | None
 ) -> list[Snapshot]:
     """Return a volume's expired snapshots, but none that only a doubtful backup displaces."""
-    if record and record.trial and record.trial.failure and settings.trial_schedule:
+    trial = record.trial if record and settings.trial_schedule else None
+    if trial and trial.failure:
         return []
     full = record.last_full if record else None
     times_ns = {snapshot.ID: from_api_time(snapshot.Time) for snapshot in snapshots}
@@ -57,7 +58,8 @@ def select_dispensable(
         [snapshot for snapshot in snapshots if times_ns[snapshot.ID] > full_ns],
     )
     expired = (s for g in groups for s in select_expired(g, settings.retention, settings.zone))
-    return [snapshot for snapshot in expired if not full or full.snapshot_id != snapshot.ID]
+    needed_ids = (full and full.snapshot_id, trial and trial.proven_id)
+    return [snapshot for snapshot in expired if snapshot.ID not in needed_ids]
 
 
 def is_in_future(snapshot: Snapshot, now_ns: int) -> bool:

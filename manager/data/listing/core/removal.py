@@ -21,6 +21,7 @@ from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import has_volume_access
 from manager.state.queries.volume_ids import (
+    find_backup_record,
     is_same_volume,
     list_volume_claims,
     list_volume_operations,
@@ -57,8 +58,15 @@ def plan_removal(
     data = [item for item in _iter_data(view, answers, group) if item.NodeID in node_ids]
     if request.IDs is not None and {*request.IDs} != {item.ID for item in data}:
         raise Conflict(f"{group.name} has changed since it was listed: repeat the command")
-    home = get_hostname(view, claim) if claim else ""
-    return VolumeRemoval(Volume=group.name, Stack=group.owner, Home=home, Data=data), claim
+    record = find_backup_record(view, group.name, group.owner)
+    removal = VolumeRemoval(
+        Volume=group.name,
+        Stack=group.owner,
+        Home=get_hostname(view, claim) if claim else "",
+        Data=data,
+        HasBackups=bool(record and record.last_good),
+    )
+    return removal, claim
 
 
 def release_home(tx: Transaction, name: str, home: Claim) -> None:
@@ -69,6 +77,7 @@ def release_home(tx: Transaction, name: str, home: Claim) -> None:
             claim,
             volumes=[other for other in claim.volumes if other != name],
             reserved=[other for other in claim.reserved if other != name],
+            restores={other: point for other, point in claim.restores.items() if other != name},
         )
         if rest.sources:
             tx.claims.update(rest)

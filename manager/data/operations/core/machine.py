@@ -28,11 +28,14 @@ from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import VolumeBusy
+from skep.api.behavior_changes import RESTORES_GO_FIRST
 from skep.api.errors import Conflict
 from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationKind as Kind
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.process.times import MINUTE_NS
 
@@ -45,6 +48,9 @@ def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperat
     """Store a new operation. Errors: VolumeBusy if another one works on one of its volumes."""
     if (other := find_conflict(tx, operation)) is not None:
         raise VolumeBusy(other)
+    for backup in list_overlapping(tx, operation):
+        notes = [*backup.notes, "a restore has cancelled this backup"]
+        tx.volume_operations.update(replace(backup, is_cancelled=True, notes=notes))
     node_ids = [operation.target_node_id, operation.source_node_id]
     cleanups = [Cleanup(node_id=node_id) for node_id in dict.fromkeys(node_ids) if node_id]
     # Nodes refuse a sequence below their last one, so it grows even if the time has stepped back.
@@ -57,7 +63,22 @@ def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperat
 
 
 def find_conflict(state: State, operation: VolumeOperation) -> VolumeOperation | None:
-    """Return an active operation with one of the same volumes or claims."""
+    """Return an operation that works on the same data, and does not give way."""
+    others = list_overlapping(state, operation)
+    return next((other for other in others if not _gives_way(state, other, operation)), None)
+
+
+def _gives_way(state: State, running: VolumeOperation, new: VolumeOperation) -> bool:
+    # Once cancelled, such a backup can no longer stop the tasks.
+    return (
+        (running.kind, running.phase, new.kind) == (Kind.BACKUP, Phase.PREPARING, Kind.RESTORE)
+        and running.owner == new.owner
+        and not (running.is_for_deploy or is_change_disabled(state, RESTORES_GO_FIRST))
+    )
+
+
+def list_overlapping(state: State, operation: VolumeOperation) -> list[VolumeOperation]:
+    """Return the active operations with one of the same volumes or claims."""
     operations = state.unfiltered.volume_operations
     node_ids = {operation.source_node_id, operation.target_node_id} - {""}
     others = [
@@ -68,7 +89,7 @@ def find_conflict(state: State, operation: VolumeOperation) -> VolumeOperation |
         if other.owner == operation.owner or node_ids & {other.source_node_id, other.target_node_id}
     ]
     others += [other for id_ in operation.claim_ids for other in operations.by(claim=id_)]
-    return next((other for other in others if other.is_active), None)
+    return [*{other.id: other for other in others if other.is_active}.values()]
 
 
 def stop_tasks(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
@@ -129,7 +150,8 @@ def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOper
     if not operation.is_active:
         raise Conflict(f"the {operation.kind} has already ended: {operation.message}")
     is_installing = operation.is_irreversible and operation.phase is Phase.FINISHING
-    if is_installing and is_up(state.nodes.get(operation.target_node_id)):
+    is_blocked = operation.restore is not None and operation.restore.is_blocked
+    if is_installing and not is_blocked and is_up(state.nodes.get(operation.target_node_id)):
         raise Conflict(
             f"{get_node_name(state, operation.target_node_id)} is already switching to the new "
             f"data: wait for the {operation.kind} to end"

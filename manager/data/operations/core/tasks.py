@@ -22,6 +22,7 @@ from skep.process.times import SECOND_NS
 
 STABLE_NS: Final = 2 * SECOND_NS
 """How long a task must have run: without a health check, it counts as running until it exits."""
+START_TIMEOUT_S: Final = 600.0
 _MAX_FAILURES: Final = 4
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -10,7 +10,7 @@ from manager.data.backups.core.schedule import count_failure
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import TrialRecord
-from manager.state.objects.restore import Restore
+from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.behavior_changes import DOUBTFUL_SNAPSHOTS
@@ -19,9 +19,9 @@ from skep.api.types.restores import VolumeRestoreRequest
 from skep.process.times import from_api_time
 
 
-def iter_doubts(state: State, restore: Restore) -> Iterator[str]:
+def iter_doubts(state: State, volumes: Iterable[RestoredVolume]) -> Iterator[str]:
     """Name the snapshots that have failed a restore, or were taken after the data had shrunk."""
-    for snapshot in filter(None, (volume.snapshot for volume in restore.volumes)):
+    for snapshot in filter(None, (volume.snapshot for volume in volumes)):
         if (record := find_backup_record(state, snapshot.Volume, snapshot.Owner)) is None:
             continue
         subject, full = f"the snapshot {snapshot.ID[:8]} of {snapshot.Volume}", record.last_full
@@ -32,11 +32,17 @@ def iter_doubts(state: State, restore: Restore) -> Iterator[str]:
             yield f"{subject} is much smaller than the earlier snapshot {full.snapshot_id[:8]}"
 
 
+def explain_refusal(state: State, volumes: Iterable[RestoredVolume]) -> str:
+    """Return why the user must confirm these snapshots; "" if there is no need."""
+    is_disabled = is_change_disabled(state, DOUBTFUL_SNAPSHOTS)
+    return "" if is_disabled else "; ".join(iter_doubts(state, volumes))
+
+
 def check_doubts(state: State, request: VolumeRestoreRequest, restore: Restore) -> None:
     """Refuse to replace data with a doubtful snapshot that was not named. Errors: Conflict."""
-    if request.Snapshot or not request.Replace or is_change_disabled(state, DOUBTFUL_SNAPSHOTS):
+    if request.Snapshot or not request.Replace:
         return
-    if doubts := "; ".join(iter_doubts(state, restore)):
+    if doubts := explain_refusal(state, restore.volumes):
         raise Conflict(
             f"{doubts}: choose a snapshot from `skep volume backups {request.Volume}`, and name it "
             "with --snapshot"

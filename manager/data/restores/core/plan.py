@@ -37,6 +37,7 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
+from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.times import from_api_time
 
 _NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")
@@ -151,7 +152,11 @@ def _check_target(
 ) -> None:
     name, home = location.name, state.nodes.get(location.node_id)
     probe = VolumeOperation(
-        id="", owner=location.owner, volumes=[name], source_node_id=group.node_id
+        id="",
+        kind=VolumeOperationKind.RESTORE,
+        owner=location.owner,
+        volumes=[name],
+        source_node_id=group.node_id,
     )
     if (other := find_conflict(state, probe)) is not None:
         raise VolumeBusy(other)

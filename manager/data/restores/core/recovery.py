@@ -12,6 +12,7 @@ from manager.data.core.copies import MovedCopy, get_operation_prefix, list_moved
 from manager.data.core.groups import DataGroup, list_written_together
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node
+from manager.data.restores.core.doubts import explain_refusal
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.points import select_valid
 from manager.data.restores.core.snapshots import (
@@ -29,7 +30,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import has_volume_access, may_use_volume
-from manager.state.queries.volume_ids import find_backup_record
+from manager.state.queries.volume_ids import find_backup_record, is_backup_of_predecessor
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
@@ -220,6 +221,7 @@ def _choose_volumes(
         else:
             plan.Warnings.append(f"{lack}; no service mounts it any more")
     _check_moments(state, group, volumes, plan)
+    _check_doubts(state, request, volumes, plan)
     return volumes, copies, plan
 
 
@@ -236,11 +238,15 @@ def _choose_backup(
     snapshots = [replace(s, missing=tuple(v for v in s.missing if v in wanted)) for s in snapshots]
     record = find_backup_record(state, volume, owner)
     last_good_id = record.last_good.snapshot_id if record and record.last_good else ""
+    point = _get_point(request.group, volume)
+    reason = f"a restore has replaced the data of {volume} since its last backup"
+    if record and record.last_good and is_backup_of_predecessor(state, record):
+        point = RestorePoint(backups_ns=record.last_good.time_ns, outdated_id=last_good_id)
+        reason = f"{volume} was deleted or released since its last backup"
     try:
-        return choose(select_valid(snapshots, _get_point(request.group, volume), last_good_id))
+        return choose(select_valid(snapshots, point, last_good_id))
     except NoSuchSnapshot:
         outdated = choose(snapshots)
-    reason = f"a restore has replaced the data of {volume} since its last backup"
     if request.use_copies is not False:
         raise NoSuchSnapshot(
             f"{reason}: `skep node recover {request.node_name} --from-backups` takes that backup"
@@ -250,6 +256,20 @@ def _choose_backup(
 
 def _get_point(group: DataGroup, volume: str) -> RestorePoint:
     return next((c.restores[volume] for c in group.claims if volume in c.restores), RestorePoint())
+
+
+def _check_doubts(
+    state: State, request: GroupRequest, volumes: Sequence[RestoredVolume], plan: RestorePlan
+) -> None:
+    """Refuse a failed or shrunken snapshot, unless the user asks for it or has restored it."""
+    for volume in () if request.use_copies is False else volumes:
+        chosen_id = _get_point(request.group, volume.name).snapshot_id
+        is_chosen = volume.snapshot is not None and chosen_id == volume.snapshot.ID
+        if not is_chosen and (doubts := explain_refusal(state, [volume])):
+            plan.Problems.append(
+                f"{doubts}: `skep volume restore {volume.name} --replace --snapshot ID` takes "
+                f"another, and `skep node recover {request.node_name} --from-backups` this one"
+            )
 
 
 def _check_moments(

@@ -17,6 +17,7 @@ from manager.data.restores.core.doubts import record_failed_start
 from manager.data.restores.core.points import read_points, record_points, write_points
 from manager.data.restores.core.progress import get_restore
 from manager.inventory.core.locations import has_volume
+from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.restart import is_finished
@@ -77,6 +78,17 @@ def roll_back(
     # Until the old data is back, a recovery must ask which data the user wants.
     record_points(tx, operation)
     return operation
+
+
+def may_be_mixed(state: State, operation: VolumeOperation) -> bool:
+    """Return whether a rollback may have brought back only a part of its set."""
+    is_installing = bool(operation.rollback_cause) and operation.is_irreversible
+    return is_installing and len(operation.volumes) > 1 and operation.target_node_id in state.nodes
+
+
+def block_rollback(_tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    """Record that the node refuses a rollback's install, so that a user may cancel it."""
+    return replace(operation, restore=replace(get_restore(operation), is_blocked=True))
 
 
 def settle_rollback(tx: Transaction, operation: VolumeOperation) -> None:

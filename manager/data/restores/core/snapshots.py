@@ -175,9 +175,16 @@ def render_snapshot(stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
 
 
 def describe_snapshot(state: State, stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
-    """Return a snapshot for a listing, which also names its scope."""
+    """Return a snapshot for a listing, which also has its scope and the result of its trial."""
     scope_id = find_snapshot_scope(state, stored.snapshot)
-    return replace(render_snapshot(stored, now_ns), Scope="" if scope_id == NO_SCOPE else scope_id)
+    trials = [r.trial for r in state.volume_backups.by(volume=stored.snapshot.Volume) if r.trial]
+    has_failed = any(trial.failed_snapshot_id == stored.id for trial in trials)
+    return replace(
+        render_snapshot(stored, now_ns),
+        Scope="" if scope_id == NO_SCOPE else scope_id,
+        IsProven=not has_failed and any(trial.proven_id == stored.id for trial in trials),
+        HasFailed=has_failed,
+    )
 
 
 def check_not_inherited(state: State, stored: StoredSnapshot, owner: str) -> None:

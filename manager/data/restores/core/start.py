@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup
-from manager.data.operations.core.machine import start_operation
+from manager.data.operations.core.machine import list_overlapping, start_operation
 from manager.data.restores.core.doubts import iter_doubts
 from manager.data.restores.core.snapshots import StoredSnapshot, render_snapshot
 from manager.data.restores.core.volumes import build_new_claim
@@ -48,11 +48,12 @@ def start_restore(
         target_node_id=target.id,
         restore=replace(restore, new_claim_ids=[claim.id for claim in new_claims]),
     )
+    warnings = [f"this cancels the {other.title}" for other in list_overlapping(tx, operation)]
     plan = describe_restore(tx, start_operation(tx, operation), tx.now_ns)
     return replace(
         plan,
         Services=sorted({slot.name for slot in group.slots}),
-        Warnings=[*_iter_warnings(tx, restore, group)],
+        Warnings=[*warnings, *_iter_warnings(tx, restore, group)],
     )
 
 
@@ -86,7 +87,7 @@ def _describe_volume(
 
 
 def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Iterator[str]:
-    yield from iter_doubts(tx, restore)
+    yield from iter_doubts(tx, restore.volumes)
     for volume in restore.volumes:
         loader = volume.load and tx.services.get(volume.load.service_id)
         if loader and all(slot.name != loader.spec.Name for slot in group.slots):

@@ -117,7 +117,11 @@ def _merge_records(present: VolumeBackup, former: VolumeBackup) -> VolumeBackup:
     """Continue a former scope's record, so that doubtful backups displace none of its snapshots."""
     if present.last_good is None:
         return replace(
-            present, last_good=former.last_good, last_full=former.last_full, trial=former.trial
+            present,
+            last_good=former.last_good,
+            last_full=former.last_full,
+            trial=former.trial,
+            is_discarded=former.is_discarded,
         )
     return replace(
         present, last_full=present.last_full or find_last_full(former, present.last_good)

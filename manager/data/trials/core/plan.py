@@ -12,7 +12,7 @@ from manager.data.core.locations import DataLocation
 from manager.data.repositories.core.access import load_repository
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.volumes import define_volume
-from manager.data.trials.core.task import build_consumer, needs_surroundings
+from manager.data.trials.core.task import describe_replica, needs_surroundings
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.mounts import DataKind
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
@@ -71,7 +71,7 @@ def list_consumers(state: State, operation: VolumeOperation) -> list[VolumeConsu
     loads = [volume.load for volume in operation.restore.volumes] if operation.restore else []
     slots = [(load.service_id, load.slot) for load in loads if load]
     slots += [(r.service_id, r.slot) for r in operation.trial.replicas] if operation.trial else []
-    return [build_consumer(state, state.services.require(id_), slot) for id_, slot in slots]
+    return [describe_replica(state, state.services.require(id_), slot) for id_, slot in slots]
 
 
 def explain_interruption(state: State, trial: VolumeOperation) -> str:
@@ -139,7 +139,7 @@ def _plan_replica(
     state: State, service_id: str, slot: int, volumes: Sequence[BackupSettings], restored: set[str]
 ) -> TrialReplica:
     service = state.services.require(service_id)
-    consumer = build_consumer(state, service, slot)
+    consumer = describe_replica(state, service, slot)
     is_database = any(v.dump or is_database_of(consumer, v.volume) for v in volumes)
     declared = [v.starts_in_trial for v in volumes if v.starts_in_trial is not None]
     needs_more = needs_surroundings(state, consumer, restored)

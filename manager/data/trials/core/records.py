@@ -21,7 +21,7 @@ _RETRY_DELAYS_NS: Final = [10 * MINUTE_NS * 4**n for n in range(6)]
 
 def compute_next_trial_ns(record: VolumeBackup, schedule: CronSchedule | None) -> int:
     """Return when to start a volume's next trial; 0 for never."""
-    if schedule is None or record.last_good is None:
+    if schedule is None or record.last_good is None or record.is_discarded:
         return 0
     trial = record.trial or TrialRecord()
     if (last := trial.obstacle or trial.failure) is None:
@@ -60,7 +60,9 @@ def _with_result(
         failure = count_failure(old.failure, old.failure.message, now_ns)
         return replace(old, failure=failure, obstacle=None)
     if trial.outcome is TrialOutcome.PROVEN:
-        return TrialRecord(proven_ns=now_ns, is_files_only=not trial.replicas)
+        return TrialRecord(
+            proven_ns=now_ns, proven_id=snapshot_id, is_files_only=not trial.replicas
+        )
     if trial.outcome is TrialOutcome.FAILED:
         failure = count_failure(old.failure, message, now_ns)
         return replace(

@@ -1,7 +1,7 @@
 """The one-off task that runs a service on a trial's staging volumes.
 
 It has the service's image, command, secrets and health check. It has no network, no access to the
-host, and no writable mount of production's data, so the restored application can change nothing.
+host, and no writable mount of production's data.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _HARMLESS_SYSTEM_FILES: Final = ("/etc/", "/usr/share/")
 _IDLE: Final = OneOffRequest(Entrypoint=["sh"], OpenStdin=True)
 
 
-def build_consumer(state: State, service: Service, slot: int) -> VolumeConsumer:
+def describe_replica(state: State, service: Service, slot: int) -> VolumeConsumer:
     """Return a replica with its data, also if its service has no claims."""
     spec, stack = _get_stable(state, service).spec, get_owner(service)
     mounts = list_data_mounts(spec, slot)

@@ -53,9 +53,10 @@ def _apply(args: argparse.Namespace) -> None:
     api = connect(args)
     if can_ask() and not (args.yes or args.dry_run):
         plan = api.post(_PATH, AccessChange, body=policy, query=query | {"dry-run": 1})
-        print_lines(plan.Handovers, sys.stderr)
-        if plan.Handovers and not ask("Hand this data over?"):
-            raise InvalidArgument("the access policy is unchanged")
+        if plan.Handovers:
+            print_lines(dict.fromkeys([*plan.Handovers, *plan.Warnings]), sys.stderr)
+            if not ask("Apply this policy?"):
+                raise InvalidArgument("the access policy is unchanged")
     _print_change(api.post(_PATH, AccessChange, body=policy, query=query))
 
 

@@ -107,13 +107,15 @@ def _list(args: argparse.Namespace) -> ExitCode:
     if not (listing.Snapshots or listing.Failures or args.repository):
         print_error(
             f"{args.prog}: if the backups are in another repository, such as that of a removed "
-            "stack, create its secret again, and name it with --repository"
+            "stack, create its secret again, and name it with --repository. Those of a former "
+            "scope need `skep volume hand-over`"
         )
     return ExitCode.FAILED if listing.Failures else ExitCode.OK
 
 
 def _format_row(snapshot: SnapshotStatus) -> tuple[str, ...]:
     origin = f" (by the cluster {snapshot.Cluster[:12]})" if snapshot.Cluster else ""
+    result = " (proven)" * snapshot.IsProven + " (failed a restore)" * snapshot.HasFailed
     return (
         snapshot.ID[:_SHORT_ID_LENGTH],
         snapshot.Volume,
@@ -121,7 +123,7 @@ def _format_row(snapshot: SnapshotStatus) -> tuple[str, ...]:
         format_age_s(snapshot.AgeSeconds),
         "empty" if snapshot.IsEmpty else human_size(snapshot.SizeBytes),
         ("dump" if snapshot.IsDump else "files") + " (incomplete set)" * snapshot.IsIncomplete,
-        snapshot.Repository + origin,
+        snapshot.Repository + origin + result,
     )
 
 

@@ -51,6 +51,8 @@ def _format_steps(plan: VolumeRemoval) -> Iterator[str]:
         yield f"delete {item.Name} on {item.Node}{size}"
     if plan.Home:
         yield f"release its home {plan.Home}"
+    if plan.HasBackups:
+        yield f"keep its snapshots, which `skep volume forget {plan.Volume}` deletes"
 
 
 RM = Command(

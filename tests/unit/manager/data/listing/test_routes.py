@@ -268,6 +268,19 @@ async def test_removal_deletes_nothing_of_a_volume_that_is_needed_or_out_of_reac
     assert await remove(swarm) == (409, *UNCHANGED)
 
 
+@pytest.mark.parametrize(("node", "has_backup"), [("", False), ("w2", True)])
+async def test_new_volume_does_not_inherit_the_backup_of_a_removed_one(swarm, node, has_backup):
+    good, owner = GoodBackup(time_ns=NOW_NS, snapshot_id="a"), "shop"
+    await swarm.create(
+        "volume_backups", VolumeBackup(id="1", volume="rows", owner=owner, last_good=good)
+    )
+
+    await remove(swarm, Node=node)
+    await swarm.add("w3", "rows", owner=owner)
+
+    assert await swarm.list("LastBackup") == [(to_api_time(NOW_NS) if has_backup else "",)]
+
+
 async def test_team_removes_only_its_own_volume_of_a_name(swarm):
     await swarm.add("w3", "rows", owner="blog")
     scopes = [AccessScope(Name=name) for name in ("shop", "blog")]

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.data.listing.core.prune import plan_prune
+from manager.data.operations.core.machine import request_cancellation
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.tasks import RestartCondition, RestartPolicy
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
@@ -99,6 +100,35 @@ def test_failed_install_of_one_volume_takes_back_the_others(world, home):
 
     assert operation.message.endswith(f"disk error; the old data is back on host-{home}")
     assert world.read(home) == OLD | {"shop_pg.failed": "damaged"}
+
+
+@pytest.fixture
+def blocked(world, home):
+    """Return the plan of a restore whose rollback has installed only one of its two volumes."""
+    plan = world.start_restore("shop_pg", Replace=True)
+    wait_for(world, plan, Phase.STARTING, is_rolling_back=False)
+    world.nodes.refused_install = "shop_wal"
+    world.wait(120)
+    return plan
+
+
+def test_tasks_stay_stopped_until_a_rollback_has_installed_the_whole_set(world, home, blocked):
+    assert world.list_nodes("db") == []
+
+    world.nodes.refused_install = ""
+    world.finish(blocked)
+
+    assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
+
+
+def test_blocked_rollback_can_be_cancelled(world, blocked):
+    def cancel(tx):
+        operation = tx.volume_operations.require(blocked.OperationID)
+        tx.volume_operations.update(request_cancellation(tx, operation))
+
+    world.call(world.env.store.update(cancel))
+
+    assert "the rollback has failed too: it was cancelled" in world.finish(blocked).message
 
 
 def test_service_that_was_broken_before_keeps_the_restored_data(world, home):

@@ -3,7 +3,9 @@
 import pytest
 
 from manager.data.backups.core.records import record_success
+from manager.data.listing.core.rows import group_volumes, render_rows
 from manager.data.status.core.problems import list_problems
+from manager.orchestrator.claims.operations import release_claim
 from manager.state.objects.backup import GoodBackup
 from skep.api.errors import Conflict
 from skep.process.times import from_api_time
@@ -48,3 +50,66 @@ def test_last_backup_whose_restore_was_rolled_back_is_a_finding(world):
     world.restore("shop_pg", Replace=True)
 
     assert list_advice(world) == [("trial-failed", "skep volume trial shop_pg")]
+
+
+def test_recovery_takes_a_shrunken_backup_only_on_request(world):
+    home = world.run(app("db", volume("shop_pg")))
+    back_up(world, "row" * 100_000, age_h=2)
+    back_up(world, "blank")
+    world.lose(home)
+
+    (refused,) = world.recover(home).Groups
+    world.recover(home, UseCopies=False)
+
+    assert "--replace --snapshot ID" in refused.Problems[0]
+    assert world.read(world.homes["shop_pg"]) == {"shop_pg": "blank"}
+
+
+def test_earlier_snapshot_can_replace_the_recovery_from_a_shrunken_one(world):
+    home = world.run(app("db", volume("shop_pg")))
+    full, _ = back_up(world, "row" * 100_000, age_h=2), back_up(world, "blank")
+    world.lose(home)
+
+    world.restore("shop_pg", Replace=True, Snapshot=full.ID)
+
+    assert len(world.read(world.list_nodes("db")[0])["shop_pg"]) == full.SizeBytes
+
+
+@pytest.fixture
+def new_home(world):
+    """Give up a lost volume, and return the node on which its database starts empty."""
+    home = world.run(app("db", volume("shop_pg")))
+    back_up(world, "given up", age_h=2)
+    world.lose(home)
+    world.call(release_claim(world.env_of("alice"), "shop_pg"))
+    world.wait(30)
+    world.report_all()
+    return world.homes["shop_pg"]
+
+
+def has_backup(world):
+    (row,) = render_rows(world.view, group_volumes(world.view, {}), world.env.store.now_ns())
+    return bool(row.LastBackup)
+
+
+def test_backup_of_released_data_does_not_count_for_the_new_volume(world, new_home):
+    world.lose(new_home)
+
+    (plan,) = world.recover(new_home).Groups
+
+    assert not has_backup(world)
+    assert "deleted or released since its last backup" in plan.Problems[0]
+
+
+@pytest.mark.parametrize("text", ["given up", "new"])
+def test_released_volume_has_a_backup_again_after_a_restore_or_a_backup(world, new_home, text):
+    if text == "new":
+        back_up(world, text)
+    else:
+        world.restore("shop_pg", Replace=True)
+    assert has_backup(world)
+
+    world.lose(new_home)
+    world.recover(new_home)
+
+    assert world.read(world.homes["shop_pg"]) == {"shop_pg": text}

@@ -7,6 +7,7 @@ from manager.state.objects.backup import GoodBackup
 from skep.api.errors import Conflict
 from skep.process.times import from_api_time
 from tests.unit.manager.data.restores.test_snapshots import choose
+from tests.unit.manager.orchestrator.claims.world import app, volume
 
 
 def record(world, snapshot):
@@ -38,6 +39,18 @@ def test_partial_listing_is_shown_as_a_failure_and_serves_only_a_named_snapshot(
     assert choose(world, Snapshot=monday.ID) == (monday.ID, problems)
     with pytest.raises(Conflict, match="name it with --snapshot"):
         choose(world)
+
+
+def test_recovery_takes_nothing_from_a_partial_listing(world):
+    home = world.run(app("db", volume("shop_pg")))
+    world.back_up("shop_pg")
+    world.nodes.listing_problem = "incomplete"
+    world.lose(home)
+
+    (plan,) = world.recover(home).Groups
+
+    assert "cannot be listed: the repository backups: incomplete" in plan.Problems[0]
+    assert world.homes["shop_pg"] == home
 
 
 def test_missing_last_good_backup_gets_a_warning_if_it_would_have_been_chosen(world):

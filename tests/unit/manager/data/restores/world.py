@@ -92,6 +92,8 @@ class Nodes(FakeTunnels):
                 volumes.add(name)
                 is_fetch = isinstance(step, steps.FetchSnapshot)
                 self.data[node_id, name] = self.texts[step.Snapshot.ID] if is_fetch else "loaded"
+            case steps.InstallVolume() if step.Source not in volumes and step.KeptName in volumes:
+                return steps.KeptCopy(step.KeptName)  # a repeated step
             case steps.InstallVolume():
                 name = step.Volume.Name
                 kept = self._retire(node_id, name, step.KeptName)

@@ -6,6 +6,7 @@ from manager.access.core.identities import store_policy
 from manager.data.operations.queries import list_operations
 from manager.data.restores.core.doubts import record_failed_start
 from manager.data.restores.restore import restore_volume
+from manager.data.restores.snapshots import list_snapshots
 from manager.state.core.additions import FIELDS
 from skep.api.errors import Conflict, NotFound
 from skep.api.ids import new_object_id
@@ -112,6 +113,20 @@ def test_missing_snapshot_fails_the_trial(world):
 
     assert "is missing in backups" in world.try_backup().message
     assert world.problems == FAILED
+
+
+def test_last_proven_snapshot_stays_until_another_is_proven(world):
+    world.run(keep="1")
+    world.try_backup()
+    world.back_up("shop_rows")
+    world.back_up("shop_rows")
+
+    world.check(Prune=True)
+    world.errors[steps.ExamineTask] = steps.StepEvent(Error="the query exited with code 1")
+    world.try_backup()
+
+    listing = world.call(list_snapshots(world.env, world.leader.tunnels.open, "shop_rows", ""))
+    assert [(s.IsProven, s.HasFailed) for s in listing.Snapshots] == [(True, False), (False, True)]
 
 
 def test_failed_trial_keeps_the_older_snapshots_and_warns_a_restore(world):
