@@ -113,8 +113,11 @@ def wait_for_drains(
             name: api.get(api_path("nodes", node.ID, "drain"), DrainStatus)
             for name, node in nodes.items()
         }
+        exit_code = _get_exit_code([*statuses.values()])
+        if exit_code is not None and any(status.PendingTasks for status in statuses.values()):
+            progress.update()  # the result names the tasks that are down, even if they were shown
         progress.update(*(line for item in statuses.items() for line in _format_status(*item)))
-        return _get_exit_code([*statuses.values()])
+        return exit_code
 
     return wait(args, poll, on_timeout="the drain continues")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from skep.client.main import main
+from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 
 HAZARD = {"Kind": "data", "Object": "service db", "Message": "it is lost", "Remedy": "adopt it"}
 MOVE = {"Step": 1, "ID": "t", "Name": "db.1", "From": "a", "To": "b", "Action": "stop-first"}
@@ -61,3 +62,13 @@ def test_user_who_may_not_drain_is_refused_before_any_data_moves(daemon, capsys,
 
     assert "permission denied: bob lacks the role admin" in capsys.readouterr().err
     assert daemon.requests == ["GET /nodes/a", "GET /access/can-i?verb=update&kind=node"]
+
+
+def test_output_ends_with_the_tasks_that_are_down_even_if_it_has_named_them(capsys) -> None:
+    pending = {"PendingTasks": [{"ID": "t", "Name": "db.1", "Reason": "no node"}]}
+    states = [pending | {"State": state} for state in ("moving", "moving", "complete")]
+    responses = [(200, body) for body in ({"ID": "id-a"}, {}, *states)]
+
+    assert run_scripted(responses, "node", "drain", "a") == 0
+
+    assert capsys.readouterr().out.endswith("db.1 is not running: no node\n")
