@@ -54,6 +54,7 @@ def test_trial_proves_the_backup_and_leaves_production_as_it_was(manager):
 
     assert "is proven: shop_db was healthy, and its query has passed" in output
     assert re.search(r"shop_rows .* ago .* ago\n", shell.run(manager, "skep volume ls"))
+    assert "backups (proven)\n" in shell.run(manager, "skep volume backups shop_rows")
     assert "skep-trial" not in shell.run(manager, "skep exec shop_db cat /data/starts")
     wait_for_clean_up(manager)
 
@@ -66,6 +67,7 @@ def test_task_has_only_loopback_and_a_failed_query_is_an_error_of_the_status(man
 
     assert "facts: 1 1000 127.0.0.1 db\n" in output
     assert "the query exited with code 4" in shell.run(manager, "skep status", exit_code=1)
+    assert "backups (failed a restore)\n" in shell.run(manager, "skep volume backups shop_rows")
     wait_for_clean_up(manager)
 
 
@@ -78,3 +80,28 @@ def test_backup_on_which_the_service_cannot_start_fails_with_the_output_of_the_s
     assert "shop_db does not work on the restored data: non-zero exit (3)" in output
     assert "can't open '/journal/last'" in output
     wait_for_clean_up(manager)
+
+
+def test_restore_cancels_a_hung_backup(manager):
+    first_id = shell.run(manager, "skep volume backups -q shop_rows").split()[0]
+    label(manager, "skep.backup.before=touch /hangs; sleep 9999")
+    shell.run(manager, "skep volume backup --detach shop_rows")
+    shell.run(manager, "until skep exec shop_db test -e /hangs; do sleep 1; done", timeout_s=120)
+
+    output = shell.run(
+        manager, f"skep volume restore shop_rows --replace --snapshot {first_id}", timeout_s=300
+    )
+
+    assert "this cancels the backup of" in output
+    assert shell.run(manager, "skep exec shop_db cat /journal/last") == "order\n"
+
+
+def test_new_volume_has_neither_the_backup_nor_the_proof_of_a_removed_one(manager):
+    shell.run(manager, "skep stack rm shop")
+    wait_until(lambda: not manager.get("/containers/json?all=1"), "the removal of the tasks")
+
+    output = shell.run(manager, "skep volume rm shop_rows --yes; skep stack deploy", timeout_s=300)
+
+    (row,) = (row for row in manager.get("/cluster/volumes")["Items"] if row["Name"] == "shop_rows")
+    assert "keep its snapshots" in output
+    assert (row["LastBackup"], row["LastProven"]) == ("", "")
