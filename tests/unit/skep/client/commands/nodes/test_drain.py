@@ -67,7 +67,7 @@ def test_user_who_may_not_drain_is_refused_before_any_data_moves(daemon, capsys,
 def test_output_ends_with_the_tasks_that_are_down_even_if_it_has_named_them(capsys) -> None:
     pending = {"PendingTasks": [{"ID": "t", "Name": "db.1", "Reason": "no node"}]}
     states = [pending | {"State": state} for state in ("moving", "moving", "complete")]
-    responses = [(200, body) for body in ({"ID": "id-a"}, {}, *states)]
+    responses = [(200, body) for body in ({"ID": "id-a"}, {"Hazards": [], "Moves": []}, *states)]
 
     assert run_scripted(responses, "node", "drain", "a") == 0
 
