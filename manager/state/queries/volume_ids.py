@@ -15,6 +15,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import NodeVolume
+from manager.state.objects.restore import RestorePoint
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.scopes import find_stack_scope, has_volume_access, may_use_volume
 
@@ -87,9 +88,7 @@ def find_backup_record(state: View | Transaction, name: str, stack: str) -> Volu
 
 def is_backup_outdated(state: View | Transaction, record: VolumeBackup) -> bool:
     """Return whether a restore has given a volume other data since its last good backup."""
-    claims = list_volume_claims(state, record.volume, record.owner)
-    points = filter(None, (claim.restores.get(record.volume) for claim in claims))
-    last = record.last_good
+    last, points = record.last_good, _list_restore_points(state, record)
     return last is not None and any(
         p.outdated_id == last.snapshot_id != p.snapshot_id for p in points
     )
@@ -97,10 +96,12 @@ def is_backup_outdated(state: View | Transaction, record: VolumeBackup) -> bool:
 
 def is_backup_of_predecessor(state: View | Transaction, record: VolumeBackup) -> bool:
     """Return whether a record describes a discarded volume, which was not restored since."""
-    return record.is_discarded and not any(
-        record.volume in claim.restores
-        for claim in list_volume_claims(state, record.volume, record.owner)
-    )
+    return record.is_discarded and not _list_restore_points(state, record)
+
+
+def _list_restore_points(state: View | Transaction, record: VolumeBackup) -> list[RestorePoint]:
+    claims = list_volume_claims(state, record.volume, record.owner)
+    return [claim.restores[record.volume] for claim in claims if record.volume in claim.restores]
 
 
 def list_volume_operations(

@@ -45,7 +45,7 @@ _MAX_KEPT_PREFIX_LENGTH: Final = 230
 
 
 def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
-    """Store a new operation. Errors: VolumeBusy if another one works on one of its volumes."""
+    """Store a new operation, and cancel the backups that give way to it. Errors: VolumeBusy."""
     if (other := find_conflict(tx, operation)) is not None:
         raise VolumeBusy(other)
     for backup in list_overlapping(tx, operation):
