@@ -17,7 +17,7 @@ fail() {
     exit 1
 }
 
-api() { curl -sf --max-time 5 --unix-socket "$socket" "http://skep$1"; }
+api() { curl -sf --max-time "${2:-5}" --unix-socket "$socket" "http://skep$1"; } # PATH [SECONDS]
 is_responding() { api /_ping >/dev/null; }
 is_service() { [ "$socket" = /run/skep.sock ] && [ -e /etc/systemd/system/skep.service ]; }
 has_node() { is_service || [ -e "$socket" ] || [ -e "$pidfile" ]; }
@@ -126,6 +126,16 @@ renew_command() {
     fi
 }
 
+report_swarm_state() {
+    # After a restart, the daemon delays this answer for up to 20 s, until its manager has started.
+    case $(api /info 60) in
+    *'"LocalNodeState":"locked"'*)
+        echo "This manager is locked: run docker -H unix://$socket swarm unlock"
+        ;;
+    "") echo "The node has not reported whether it is locked: see docker -H unix://$socket info" >&2 ;;
+    esac
+}
+
 main() { # a function, so that bash parses it before a checkout changes or removes this file
     if ! has_node; then
         renew_command
@@ -144,9 +154,7 @@ main() { # a function, so that bash parses it before a checkout changes or remov
         restart || fail "The daemon did not start; see its log."
     fi
     .venv/bin/skep version
-    if [[ $(api /info) == *'"LocalNodeState":"locked"'* ]]; then
-        echo "This manager is locked: run docker -H unix://$socket swarm unlock"
-    fi
+    report_swarm_state
     exit
 }
 
