@@ -15,19 +15,21 @@ def run_seeds(*arguments):
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-@pytest.fixture(scope="module")
-def first_seeds():
-    return run_seeds("tests.sim.cluster", "--seeds", "2")
+# An even seed runs the schedule and then the episode of `--data`, which is too long for one test.
+@pytest.mark.parametrize("options", ["--first 1", "--first 3", "--first 1 --data"])
+def test_seed_passes(options):
+    result = run_seeds("tests.sim.cluster", "--seeds", "1", *options.split())
 
-
-def test_first_seeds_pass(first_seeds):
-    assert first_seeds.returncode == 0, first_seeds.stdout + first_seeds.stderr
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.mark.slow
-def test_one_seed_gives_one_trace(first_seeds):
+@pytest.mark.timeout(600)  # three schedules, and two episodes of `--data`
+def test_one_seed_gives_one_trace():
+    first_seeds = run_seeds("tests.sim.cluster", "--seeds", "2")
     last_alone = run_seeds("tests.sim.cluster", "--seeds", "1", "--first", "2")
 
+    assert first_seeds.returncode == 0, first_seeds.stdout + first_seeds.stderr
     assert last_alone.stdout.splitlines()[0] == first_seeds.stdout.splitlines()[1]
 
 
