@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.backup import VolumeBackup
+from manager.state.objects.backup import GoodBackup, VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import NodeVolume
 from manager.state.objects.restore import RestorePoint
@@ -94,9 +94,11 @@ def is_backup_outdated(state: View | Transaction, record: VolumeBackup) -> bool:
     )
 
 
-def is_backup_of_predecessor(state: View | Transaction, record: VolumeBackup) -> bool:
-    """Return whether a record describes a discarded volume, which was not restored since."""
-    return record.is_discarded and not _list_restore_points(state, record)
+def find_valid_backup(state: View | Transaction, record: VolumeBackup | None) -> GoodBackup | None:
+    """Return a volume's last good backup, unless a user has discarded that data since."""
+    if record is None or (record.is_discarded and not _list_restore_points(state, record)):
+        return None
+    return record.last_good
 
 
 def _list_restore_points(state: View | Transaction, record: VolumeBackup) -> list[RestorePoint]:

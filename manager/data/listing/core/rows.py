@@ -20,7 +20,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import may_use_volume
-from manager.state.queries.volume_ids import find_backup_record, is_backup_of_predecessor
+from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
 from skep.api.filters import Filters
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.volume_listing import ListedCopy, ListedVolume, MeasuredVolume
@@ -133,9 +133,8 @@ def _render_row(
     view: View, group: VolumeGroup, users: ServicesByVolume, now_ns: int
 ) -> ListedVolume:
     record = find_backup_record(view, group.name, group.owner)
-    backup, trial = record and record.last_good, record and record.trial
-    if record and is_backup_of_predecessor(view, record):
-        backup, trial = None, None
+    backup = find_valid_backup(view, record)
+    trial = record.trial if record and backup else None
     problems = list_backup_problems(view, record, now_ns) if record else []
     sizes = [size for size in group.places.values() if size is not None]
     return ListedVolume(

@@ -145,13 +145,19 @@ def end_operation(
     return replace(operation, phase=phase, message=message)
 
 
+def may_cancel(state: State, operation: VolumeOperation) -> bool:
+    """Return whether an active operation can be cancelled: not while a node installs its data."""
+    is_installing = operation.is_irreversible and operation.phase is Phase.FINISHING
+    is_blocked = operation.restore is not None and operation.restore.is_blocked
+    target = state.unfiltered.nodes.get(operation.target_node_id)
+    return not is_installing or is_blocked or not is_up(target)
+
+
 def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOperation:
     """Ask the runner to fail an operation. Errors: Conflict if it is too late."""
     if not operation.is_active:
         raise Conflict(f"the {operation.kind} has already ended: {operation.message}")
-    is_installing = operation.is_irreversible and operation.phase is Phase.FINISHING
-    is_blocked = operation.restore is not None and operation.restore.is_blocked
-    if is_installing and not is_blocked and is_up(state.nodes.get(operation.target_node_id)):
+    if not may_cancel(state, operation):
         raise Conflict(
             f"{get_node_name(state, operation.target_node_id)} is already switching to the new "
             f"data: wait for the {operation.kind} to end"

@@ -30,7 +30,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import has_volume_access, may_use_volume
-from manager.state.queries.volume_ids import find_backup_record, is_backup_of_predecessor
+from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
@@ -240,7 +240,7 @@ def _choose_backup(
     last_good_id = record.last_good.snapshot_id if record and record.last_good else ""
     point = _get_point(request.group, volume)
     reason = f"a restore has replaced the data of {volume} since its last backup"
-    if record and record.last_good and is_backup_of_predecessor(state, record):
+    if record and record.last_good and not find_valid_backup(state, record):
         point = RestorePoint(backups_ns=record.last_good.time_ns, outdated_id=last_good_id)
         reason = f"{volume} was deleted or released since its last backup"
     try:

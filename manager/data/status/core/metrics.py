@@ -6,6 +6,7 @@ from manager.data.status.core.problems import get_subject, list_problems
 from manager.reporting.metrics import Gauge
 from manager.state.core.query import View
 from manager.state.objects.backup import BackupFailure, VolumeBackup
+from manager.state.queries.volume_ids import find_valid_backup
 
 _LABELS = ("kind", "name")
 
@@ -13,7 +14,7 @@ _LABELS = ("kind", "name")
 def build_backup_gauges(view: View, now_ns: int) -> list[Gauge]:
     """Return gauges for each volume that has a schedule or a backup, and for each repository."""
     records = _map_records(view)
-    good = {labels: record.last_good for labels, record in records.items() if record.last_good}
+    good = {labels: last for labels, r in records.items() if (last := find_valid_backup(view, r))}
     checks = {("repository", record.secret): record.check for record in view.backup_repositories}
     gauges = {
         "last_success_timestamp_seconds": (

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from manager.data.backups.core.schedule import compute_backup_due_ns, compute_check_due_ns
+from manager.data.operations.core.machine import may_cancel
 from manager.data.status.core.proofs import check_proof
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.core.cron_schedule import CronSchedule
@@ -16,10 +17,11 @@ from manager.state.objects.backup import (
     CLUSTER_STATE,
     BackupFailure,
     BackupRepository,
+    GoodBackup,
     VolumeBackup,
 )
 from manager.state.objects.volume_operation import STALL_MINUTES, VolumeOperation
-from manager.state.queries.volume_ids import list_volume_operations
+from manager.state.queries.volume_ids import find_valid_backup, list_volume_operations
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.redaction import hide_in_text
 from skep.api.anonymous_volumes import is_any_anonymous_volume_name
@@ -44,7 +46,7 @@ def list_problems(view: View, now_ns: int) -> list[Finding]:
     repositories = [
         f for record in view.backup_repositories for f in _check_repository(view, record, now_ns)
     ]
-    operations = [_report_stuck(o) for o in view.volume_operations if is_stuck(o, now_ns)]
+    operations = [_report_stuck(view, o) for o in view.volume_operations if is_stuck(o, now_ns)]
     operations += [_report_stalled(o) for o in view.volume_operations if _is_stalled_backup(o)]
     return [*_check_pause(view), *backups, *repositories, *operations]
 
@@ -70,7 +72,7 @@ def list_backup_problems(view: View, record: VolumeBackup, now_ns: int) -> list[
 
 def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | None:
     """Return the worst problem of a volume's backups. Without a schedule, it lasts for a day."""
-    subject, last = get_subject(record.volume, record.owner), record.last_good
+    subject, last = get_subject(record.volume, record.owner), find_valid_backup(view, record)
     failure = _drop_cancelled(record.failure)
     is_cluster, due_ns = record.volume == CLUSTER_STATE, compute_backup_due_ns(record)
     back_up = (
@@ -80,14 +82,12 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
     if failure is not None and (record.schedule or is_recent(failure.time_ns, now_ns)):
         is_error = is_late or (bool(record.schedule) and failure.count >= _FAILURES_OF_AN_ERROR)
         failed = "the last backup has" if failure.count == 1 else f"{failure.count} backups have"
-        message = f"{failed} failed, and {_describe_last_backup(record)}: "
+        message = f"{failed} failed, and {_describe_last_backup(last)}: "
         message += hide_in_text(failure.message)
         level = Level.ERROR if is_error else Level.WARNING
         return subject.report(level, "backup-failed", message, back_up)
     if is_late:
-        message = (
-            f"the backup of {_format_time(due_ns)} is late, and {_describe_last_backup(record)}"
-        )
+        message = f"the backup of {_format_time(due_ns)} is late, and {_describe_last_backup(last)}"
         return subject.report(Level.ERROR, "backup-late", message, back_up)
     is_relevant = last is not None and (record.schedule or is_recent(last.time_ns, now_ns))
     # Images declare volumes that always stay empty, beside the one with the data.
@@ -105,11 +105,11 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
     return None
 
 
-def _describe_last_backup(record: VolumeBackup) -> str:
+def _describe_last_backup(last: GoodBackup | None) -> str:
     """Return a clause with the time of the last good backup."""
-    if record.last_good is None:
+    if last is None:
         return "there is no good one"
-    return f"the last good one is of {_format_time(record.last_good.time_ns)}"
+    return f"the last good one is of {_format_time(last.time_ns)}"
 
 
 def _compute_deadline_ns(view: View, record: VolumeBackup, due_ns: int) -> int:
@@ -159,12 +159,12 @@ def is_stuck(operation: VolumeOperation, now_ns: int) -> bool:
     return operation.holds_claims and now_ns - operation.stopped_ns > STUCK_AFTER_NS
 
 
-def _report_stuck(operation: VolumeOperation) -> Finding:
+def _report_stuck(view: View, operation: VolumeOperation) -> Finding:
     message = f"its {operation.kind} has kept its tasks stopped since "
     message += _format_time(operation.stopped_ns)
     message += f": {hide_in_text(operation.message)}" if operation.message else ""
-    is_installing = operation.is_irreversible and operation.phase is VolumeOperationPhase.FINISHING
-    command = "skep volume " + ("operations" if is_installing else f"cancel {operation.id[:12]}")
+    command = "skep volume "
+    command += f"cancel {operation.id[:12]}" if may_cancel(view, operation) else "operations"
     subject = get_subject(next(iter(operation.volumes), CLUSTER_STATE), operation.owner)
     return subject.report(Level.ERROR, "operation-stuck", message, command)
 

@@ -10,7 +10,7 @@ from manager.reporting.finding import FindingSubject, is_recent
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.core.query import View
 from manager.state.objects.backup import BackupFailure, TrialRecord, VolumeBackup
-from manager.state.queries.volume_ids import is_backup_of_predecessor, is_backup_outdated
+from manager.state.queries.volume_ids import find_valid_backup, is_backup_outdated
 from skep.api.access.redaction import hide_in_text
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -22,8 +22,8 @@ def check_proof(
     view: View, record: VolumeBackup, subject: FindingSubject, now_ns: int
 ) -> Iterator[Finding]:
     """Yield the doubts about a volume's good backups. Without a schedule, they last for a day."""
-    name, trial, last = record.volume, record.trial, record.last_good
-    if last is None or record.former_scope_id or is_backup_of_predecessor(view, record):
+    name, trial, last = record.volume, record.trial, find_valid_backup(view, record)
+    if last is None or record.former_scope_id:
         return
 
     def is_current(failure: BackupFailure) -> bool:

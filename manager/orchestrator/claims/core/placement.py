@@ -38,7 +38,7 @@ from manager.state.queries.node_status import (
     is_up,
 )
 from manager.state.queries.targets import is_live_task, is_target
-from manager.state.queries.volume_ids import find_backup_record
+from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
 from manager.state.queries.volume_operations import find_hold
 from skep.api.types.claims import describe_data
 from skep.api.types.nodes import NodeAvailability, NodeState
@@ -227,7 +227,7 @@ def _explain_no_node(state: State, consumer: VolumeConsumer, claims: Sequence[Cl
 
 def _has_backup(state: State, claims: Sequence[Claim]) -> bool:
     records = (find_backup_record(state, name, c.owner) for c in claims for name in c.volumes)
-    return any(record and record.last_good for record in records)
+    return any(find_valid_backup(state, record) for record in records)
 
 
 def _describe_claim(claim: Claim) -> str:

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from manager.data.listing.core.prune import plan_prune
 from manager.data.operations.core.machine import request_cancellation
+from manager.data.status.core.problems import list_problems
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.tasks import RestartCondition, RestartPolicy
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
@@ -119,6 +120,14 @@ def test_tasks_stay_stopped_until_a_rollback_has_installed_the_whole_set(world, 
     world.finish(blocked)
 
     assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
+
+
+def test_status_advises_to_cancel_a_blocked_rollback(world, blocked):
+    world.wait(120)
+
+    advice = {f.Reason: f.Command for f in list_problems(world.view, world.env.store.now_ns())}
+
+    assert advice["operation-stuck"] == f"skep volume cancel {blocked.OperationID[:12]}"
 
 
 def test_blocked_rollback_can_be_cancelled(world, blocked):

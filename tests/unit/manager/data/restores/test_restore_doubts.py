@@ -4,6 +4,7 @@ import pytest
 
 from manager.data.backups.core.records import record_success
 from manager.data.listing.core.rows import group_volumes, render_rows
+from manager.data.status.core.metrics import build_backup_gauges
 from manager.data.status.core.problems import list_problems
 from manager.orchestrator.claims.operations import release_claim
 from manager.state.objects.backup import GoodBackup
@@ -99,6 +100,12 @@ def test_backup_of_released_data_does_not_count_for_the_new_volume(world, new_ho
 
     assert not has_backup(world)
     assert "deleted or released since its last backup" in plan.Problems[0]
+
+
+def test_gauges_do_not_count_the_backup_of_released_data(world, new_home):
+    last_success, last_size, *_ = build_backup_gauges(world.view, world.env.store.now_ns())
+
+    assert (last_success.values, last_size.values) == ([(("volume", "shop_pg"), 0)], [])
 
 
 @pytest.mark.parametrize("text", ["given up", "new"])
