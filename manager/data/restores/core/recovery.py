@@ -206,12 +206,9 @@ def _choose_volumes(
             copies.append(copy)
             plan.Warnings.append(f"{source} gets its data as it was at {_format_time(copy)}")
         elif copy:
-            other = "--from-backups" if stored else f"--without {source}"
+            backup = RestoredVolume(name=source, snapshot=stored.snapshot if stored else None)
             messages = plan.Problems if stored or _is_needed(group, source) else plan.Warnings
-            messages.append(
-                f"{_describe_copy(state, copy)}: `skep node recover {request.node_name} "
-                f"--from-copies` takes it, and `{other}` passes it over"
-            )
+            messages.append(_offer_copy(state, request, copy, backup))
         elif stored:
             volume = define_volume(state, source, owner, group, stored)
             volumes.append(replace(volume, may_replace=True))
@@ -223,6 +220,18 @@ def _choose_volumes(
     _check_moments(state, group, volumes, plan)
     _check_doubts(state, request, volumes, plan)
     return volumes, copies, plan
+
+
+def _offer_copy(
+    state: State, request: GroupRequest, copy: MovedCopy, backup: RestoredVolume
+) -> str:
+    """Describe the choice between a newer copy and a backup, with any doubts about the backup."""
+    other = "--from-backups" if backup.snapshot else f"--without {backup.name}"
+    doubts = explain_refusal(state, [backup])
+    return (
+        f"{_describe_copy(state, copy)}: `skep node recover {request.node_name} --from-copies` "
+        f"takes it, and `{other}` passes it over" + (doubts and f", although {doubts}")
+    )
 
 
 def _choose_backup(

@@ -50,8 +50,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         dest="use_copies",
         action="store_const",
         const=False,
-        help="take the backups, even if a move has left a newer copy, or a restore has "
-        "replaced their data",
+        help="take the backups, even if a move has left a newer copy, their data was replaced "
+        "or given up, or they have shrunk or failed a trial",
     )
     add_repository_flag(parser)
     parser.add_argument(

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from manager.data.listing.core.prune import plan_prune
 from manager.data.operations.core.machine import request_cancellation
+from manager.data.operations.queries import inspect_operation
 from manager.data.status.core.problems import list_problems
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.tasks import RestartCondition, RestartPolicy
@@ -71,6 +72,20 @@ def test_service_returns_to_its_old_data(world, condition):
     assert operation.message.endswith(f"; the old data is back on host-{home}")
     assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
     assert [".failed-" in note for note in operation.notes] == [True, True]
+
+
+@pytest.mark.parametrize("rolls_back", [True, False])
+def test_wait_for_a_health_check_says_whether_a_rollback_may_follow(
+    world, home, rolls_back, monkeypatch
+):
+    monkeypatch.setattr("tests.stateful.agent._START_S", 3600)
+    plan = world.start_restore("shop_pg", Replace=True, NoRollback=not rolls_back)
+    wait_for(world, plan, Phase.STARTING, is_rolling_back=False)
+    world.wait(20)
+
+    message = inspect_operation(world.env, plan.OperationID).Message
+
+    assert ("rolls back unless healthy within 10 minutes" in message) == rolls_back
 
 
 def test_service_returns_to_its_old_node(world, home):

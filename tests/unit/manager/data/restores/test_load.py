@@ -81,6 +81,15 @@ def test_failed_load_shows_its_output_and_leaves_the_service(world) -> None:
     assert (world.list_task_ids("db"), world.read(home)) == (before, data)
 
 
+def test_load_whose_task_is_removed_counts_as_interrupted(world) -> None:
+    run_database(world)
+    plan, task = start_load(world, Replace=True)
+
+    world.call(world.env.store.update(lambda tx: tx.tasks.remove(task.id)))
+
+    assert world.finish(plan).message.startswith("the command of skep.backup.load was interrupted")
+
+
 def test_service_of_the_snapshot_loads_a_volume_that_has_none_yet(world) -> None:
     run_database(world)
 

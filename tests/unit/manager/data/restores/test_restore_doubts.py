@@ -10,6 +10,8 @@ from manager.orchestrator.claims.operations import release_claim
 from manager.state.objects.backup import GoodBackup
 from skep.api.errors import Conflict
 from skep.process.times import from_api_time
+from tests.unit.manager.data.restores.test_recover import keep_copy
+from tests.unit.manager.data.restores.world import find_other
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
 
@@ -64,6 +66,17 @@ def test_recovery_takes_a_shrunken_backup_only_on_request(world):
 
     assert "--replace --snapshot ID" in refused.Problems[0]
     assert world.read(world.homes["shop_pg"]) == {"shop_pg": "blank"}
+
+
+def test_choice_between_a_copy_and_a_backup_says_that_the_backup_has_shrunk(world):
+    home = world.run(app("db", volume("shop_pg")))
+    _, blank = back_up(world, "row" * 100_000, age_h=2), back_up(world, "blank")
+    keep_copy(world, find_other(home), "shop_pg")
+    world.lose(home)
+
+    (refused,) = world.recover(home).Groups
+
+    assert f"although the snapshot {blank.ID[:8]} of shop_pg is much smaller" in refused.Problems[0]
 
 
 def test_earlier_snapshot_can_replace_the_recovery_from_a_shrunken_one(world):
