@@ -31,8 +31,9 @@ services:
 volumes:
   uploads: {driver_opts: {type: tmpfs, device: tmpfs, o: size=64m}}
 """
+# On a busy machine an ordinary order can take over a second, and then only 10 s count as slow.
 SLOW_INSERTS = """
-create function wait() returns trigger language plpgsql as 'begin perform pg_sleep(8); return new; end';
+create function wait() returns trigger language plpgsql as 'begin perform pg_sleep(11); return new; end';
 create trigger wait before insert on orders for each row execute function wait()
 """  # noqa: E501
 
