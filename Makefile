@@ -51,7 +51,7 @@ site-tools: environment
 test-environment:
 	@packaging/test_environment.sh
 
-test: test-environment ## run the unit tests and each feature's main tests, in 10 minutes; TESTS=... for others
+test: test-environment ## run the unit tests and each feature's main tests; TESTS=... for others
 	@$(RUN_TESTS) $(if $(filter-out tests,$(TESTS)),,--main-tests) $(TESTS)
 
 test-all: TEST_TIMEOUT = 3h
