@@ -835,6 +835,11 @@ RESTORE_ROLLBACKS: Final = _corrected_in_0_5(
     "fails, and leaves the service on that data",
     "fails, and brings the old data back, unless it has `--no-rollback`",
 )
+RESTORES_BESIDE_OLD_TASKS: Final = _corrected_in_0_5(
+    "a restore to another node, if the old node's daemon fails before it has stopped the tasks",
+    "starts the services a second time",
+    "fails, and leaves them on their old data",
+)
 UNPROVEN_REPLACEMENTS: Final = _corrected_in_0_5(
     "`skep volume prune`, while a service of the volume has no healthy task",
     "deletes the volume's kept copies",

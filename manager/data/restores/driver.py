@@ -13,7 +13,7 @@ from manager.data.operations.driver import Driver, OperationRun
 from manager.data.operations.steps import StepFailed
 from manager.data.restores.core.points import record_points
 from manager.data.restores.core.progress import (
-    check_source_lost,
+    check_source,
     get_restore,
     settle_claims,
 )
@@ -51,7 +51,7 @@ class RestoreDriver(Driver):
         await stage_volumes(run)
         await _retire_old_data(run)
         await _check_installs(run, is_final=False)
-        check_source_lost(run.view(), run.operation)
+        check_source(run.view(), run.operation)
 
     def on_stop(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Record the state to which a rollback returns."""
@@ -72,8 +72,8 @@ class RestoreDriver(Driver):
             ) from error
 
     def on_switch(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
-        """Bind the claims to the restored volumes, unless the lost node has come back."""
-        check_source_lost(tx, operation)
+        """Bind the claims to the restored volumes, unless the old node may still write."""
+        check_source(tx, operation)
         if operation.rollback_cause:
             settle_rollback(tx, operation)
             node_name = get_node_name(tx, operation.target_node_id)
@@ -174,7 +174,7 @@ async def _check_installs(run: OperationRun, *, is_final: bool) -> None:
 
 def _begin_install(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
     """Record that volumes may be installed. While the old home is elsewhere, that can be undone."""
-    check_source_lost(tx, operation)
+    check_source(tx, operation)
     target_id, restore = operation.target_node_id, get_restore(operation)
     operation = replace(operation, restore=replace(restore, is_installing=True))
     if operation.source_node_id in ("", target_id):

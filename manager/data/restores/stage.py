@@ -7,7 +7,7 @@ from functools import partial
 from manager.data.operations.driver import OperationRun
 from manager.data.repositories.open import wait_for_turn
 from manager.data.restores.core.progress import (
-    check_source_lost,
+    check_source,
     get_restore,
     update_volume,
 )
@@ -26,7 +26,7 @@ async def stage_volumes(run: OperationRun, adapt: AdaptTask = lambda task, _: ta
     The nth volume is prepared in the nth staging volume. Those of the dumps follow.
     """
     for index, volume in enumerate(get_restore(run.operation).volumes):
-        check_source_lost(run.view(), run.operation)
+        check_source(run.view(), run.operation)
         if volume.snapshot is not None and not volume.is_staged:
             await _stage(run, index, adapt)
             await run.update(partial(update_volume, index=index, is_staged=True))

@@ -65,7 +65,7 @@ class Ledger:
         self._numbers = count(1)
         self._chosen: list[int] = []
         self._may_switch_to: Callable[[list[int]], bool] = lambda _: False
-        self._home = cluster.machines[0]
+        self._home = self._last_started_on = cluster.machines[0]
         oracle.on_start[LEDGER] = self._on_start
         oracle.permitted_writers[ROWS] = Counter([LEDGER])
 
@@ -223,13 +223,17 @@ class Ledger:
         self._may_switch_to = lambda _: False
 
     def _is_running(self) -> bool:
-        running = self._cluster.list_running(LEDGER)
-        return any(_DAMAGE not in machine.engine.volumes[LOG].writes for machine, _ in running)
+        # A node that was cut off runs its outdated task until it reaches the managers again.
+        return any(
+            machine is self._last_started_on and _DAMAGE not in machine.engine.volumes[LOG].writes
+            for machine, _ in self._cluster.list_running(LEDGER)
+        )
 
     def _list_snapshot_ids(self) -> list[str]:
         return [id_ for id_, (snapshot, _) in self._snapshots.items() if snapshot.Volume == LOG]
 
     def _on_start(self, machine: Machine, container: Container) -> None:
+        self._last_started_on = machine
         rows, log = (machine.engine.volumes[name].writes for name in (ROWS, LOG))
         if rows != log:
             self._oracle.report(Rule.ONE_MOMENT, f"{container} starts on {rows} and {log}")

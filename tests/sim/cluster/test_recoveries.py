@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.ledger import LEDGER, Ledger
+from tests.sim.cluster.ledger import LEDGER, LOG, Ledger
 from tests.sim.cluster.oracle import Oracle
 from tests.sim.cluster.world import wait_until
 
@@ -67,3 +67,23 @@ async def test_late_report_of_a_crash_still_causes_the_rollback(cluster, fault):
     await restore
 
     assert ledger.data == [1, 2, 3, 4]
+
+
+@simulated()
+async def test_restore_starts_no_second_server_while_the_old_node_still_serves(cluster):
+    ledger = await install(cluster)
+    [(home, server)], data = cluster.list_running(LEDGER), ledger.data
+    target = next(machine for machine in cluster.machines if machine is not home)
+    body = {"Volume": LOG, "Replace": True, "Node": target.name}
+    plan = await cluster.request("POST", "/cluster/volume-restores", body)
+
+    home.daemon.process.freeze()
+    await asyncio.sleep(30)
+    assert cluster.list_running(LEDGER) == [(home, server)]
+    home.daemon.process.thaw()
+    await asyncio.sleep(20)
+
+    restore = await cluster.request("GET", f"/cluster/volume-operations/{plan['OperationID']}")
+    assert f"{home.name} is down, but {LEDGER}.1 still runs there" in restore["Message"]
+    assert [machine for machine, _ in cluster.list_running(LEDGER)] == [home]
+    assert ledger.data[: len(data)] == data

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.data.operations.core.tasks import list_tasks
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.core.transaction import Transaction
 from manager.state.objects.restore import Restore
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_status import is_down_but_serving
+from manager.state.queries.targets import is_live_task
 from skep.api.errors import Conflict
 
 
@@ -28,14 +31,24 @@ def update_volume(
     return replace(operation, restore=replace(restore, volumes=volumes))
 
 
-def check_source_lost(state: State, operation: VolumeOperation) -> None:
-    """Give up a recovery if its node has come back, with newer data. Errors: Conflict."""
-    restore = get_restore(operation)
-    if restore.is_source_lost and not is_gone(state.nodes.get(operation.source_node_id)):
+def check_source(state: State, operation: VolumeOperation) -> None:
+    """Give up if the old node has come back, or cannot stop its tasks. Errors: Conflict."""
+    restore, source = get_restore(operation), state.nodes.get(operation.source_node_id)
+    if restore.is_source_lost and not is_gone(source):
         raise Conflict(
             f"{restore.recovered_node} has come back, so the services go on there, with data that "
             "is newer than the backups"
         )
+    # A forced recovery and a rollback have given up the data on that node.
+    is_given_up = restore.recovered_node or operation.rollback_cause
+    if is_given_up or source is None or source.id == operation.target_node_id:
+        return
+    for task in list_tasks(state, operation) if is_down_but_serving(source) else ():
+        if task.node_id == source.id and is_live_task(task):
+            raise Conflict(
+                f"{source.display_name} is down, but {task.slot_name} still runs there, on the old "
+                "data: start that node's daemon, and repeat the restore"
+            )
 
 
 def settle_claims(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
