@@ -12,8 +12,9 @@ from msgspec import Struct
 from agent.cli.core.upgrade import UpgradeFinding
 from manager.orchestrator.core.overlap import explain_stop_first
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
-from skep.api import behavior_changes as changes
-from skep.api.behavior_changes import CHANGES, BehaviorChange
+from skep.api.behavior_changes import v0_3, v0_4, v0_5
+from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.labels.check import check_names
 from skep.api.labels.row import LabelScope
@@ -83,22 +84,22 @@ def _mounts_docker_socket(spec: ServiceSpec) -> bool:
 
 
 _PREDICATE_BY_CHANGE: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
-    changes.ROLLOUT_STATES: _has_rollouts,
-    changes.ROLLOUT_STATUS: _has_rollouts,
-    changes.ROLLOUT_ENDPOINTS: _has_rollouts,
-    changes.ROLLOUT_CONNECTIONS: _has_rollouts,
-    changes.FILE_MODE_ZERO: _has_mode_zero_file,
-    changes.MISTYPED_LABELS: _has_mistyped_label,
-    changes.NEW_LABELS: _has_label_added_after_v0_2,
-    changes.DRAIN_ORDER: _may_start_first,
-    changes.TRAEFIK_DELAY: lambda spec: (
+    v0_3.ROLLOUT_STATES: _has_rollouts,
+    v0_3.ROLLOUT_STATUS: _has_rollouts,
+    v0_3.ROLLOUT_ENDPOINTS: _has_rollouts,
+    v0_3.ROLLOUT_CONNECTIONS: _has_rollouts,
+    v0_3.FILE_MODE_ZERO: _has_mode_zero_file,
+    v0_3.MISTYPED_LABELS: _has_mistyped_label,
+    v0_3.NEW_LABELS: _has_label_added_after_v0_2,
+    v0_3.DRAIN_ORDER: _may_start_first,
+    v0_3.TRAEFIK_DELAY: lambda spec: (
         get_stop_delay_ns(spec) != get_stop_delay_ns(spec, has_default=False)
     ),
-    changes.HTTP_RETRIES: lambda spec: (
+    v0_4.HTTP_RETRIES: lambda spec: (
         HTTP_TARGET_PORT.is_set(spec.Labels) and not HTTP_RETRY.is_set(spec.Labels)
     ),
-    changes.DOCKER_SOCKET: _mounts_docker_socket,
-    changes.FORCED_RUNS: lambda spec: SCHEDULE.is_set(spec.Labels),
+    v0_3.DOCKER_SOCKET: _mounts_docker_socket,
+    v0_4.FORCED_RUNS: lambda spec: SCHEDULE.is_set(spec.Labels),
 }
 
 
@@ -132,7 +133,7 @@ def check_behavior_changes(info: CompatibilityInfo) -> Iterator[UpgradeFinding]:
             noun = "changes" if level is CompatibilityLevel.V0_3 else "corrections"
             yield UpgradeFinding(f"These {noun} since {level.previous} apply with the upgrade:")
             yield from (_describe_change(change, info) for change in of_release)
-    if any(change.per_stack for change in deferred) and changes.DEFAULTS_OF_NEW_STACKS in known:
+    if any(change.per_stack for change in deferred) and v0_5.DEFAULTS_OF_NEW_STACKS in known:
         yield UpgradeFinding(
             f"The compatibility level stays at {info.level}, so a new stack gets the defaults "
             f"{StackDefaults.from_level(info.level)} unless you add `--defaults`. Existing stacks "

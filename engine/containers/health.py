@@ -32,7 +32,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import read_secret_env
 from engine.runtime.core.runtime_errors import RuntimeFailed, find_host_fault
 from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
-from skep.api.behavior_changes import EARLY_PROBES
+from skep.api.behavior_changes.v0_4 import EARLY_PROBES
 from skep.api.errors import Internal, InvalidArgument, SkepError
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest

@@ -13,7 +13,7 @@ from engine.images.core.platform import parse_platform
 from engine.images.core.pull_plan import check_media_type
 from engine.images.env import ImagesEnv
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.behavior_changes import PINNED_LOCAL_IMAGES
+from skep.api.behavior_changes.v0_4 import PINNED_LOCAL_IMAGES
 from skep.api.errors import SkepError
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.cluster_images import ImageQuery, ReportedImage

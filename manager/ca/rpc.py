@@ -32,7 +32,7 @@ from protos.skep.v1.ca_pb2 import (
     NodeCertificateStatusResponse,
     OnBehalfOf,
 )
-from skep.api.behavior_changes import JOINS_BEHIND_NAT
+from skep.api.behavior_changes.v0_4 import JOINS_BEHIND_NAT
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
 from skep.api.swarm_errors import InvalidJoinToken, NoLeader

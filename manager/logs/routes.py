@@ -23,7 +23,7 @@ from manager.logs.targets import TargetResolver
 from manager.routing.dependencies import Query, get_cluster_env
 from manager.state.queries.compatibility import is_change_disabled
 from skep.api.access.operation import Resource
-from skep.api.behavior_changes import KEPT_LOGS
+from skep.api.behavior_changes.v0_4 import KEPT_LOGS
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe

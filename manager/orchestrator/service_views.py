@@ -36,7 +36,8 @@ from manager.state.queries.rollouts import active_rollout, is_latest_update, sta
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.stacks import has_stack_default
 from manager.state.queries.task_state import is_refused_by_scheduler
-from skep.api.behavior_changes import DRAIN_ORDER, SAFE_UPDATES
+from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
+from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
 
 DEFAULT_HISTORY_LIMIT = 5

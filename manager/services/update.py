@@ -77,7 +77,7 @@ from manager.state.versions import effective_version
 from manager.trust.admission import ImageChange
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.behavior_changes import SAFE_UPDATES
+from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.cluster_errors import (
     ModeChange,
     NoPreviousSpec,

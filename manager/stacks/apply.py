@@ -40,7 +40,7 @@ from manager.upgrades.core.features import (
     FeatureUnavailable,
     check_stack_defaults,
 )
-from skep.api.behavior_changes import COMPOSE_SERVICES, JOB_ATTEMPTS, KEPT_FORCE_UPDATE
+from skep.api.behavior_changes.v0_4 import COMPOSE_SERVICES, JOB_ATTEMPTS, KEPT_FORCE_UPDATE
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id

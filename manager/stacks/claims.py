@@ -53,7 +53,7 @@ from manager.orchestrator.core.overlap import check_overlap, find_exclusive_sour
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
 from manager.state.queries.stacks import list_services
-from skep.api.behavior_changes import VOLUME_HOMES
+from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec

@@ -43,7 +43,7 @@ from manager.state.queries.secret_versions import (
     list_older_versions,
 )
 from manager.state.queries.stacks import find_latest
-from skep.api.behavior_changes import KEPT_SECRETS
+from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files

@@ -43,7 +43,7 @@ from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.behavior_changes import CAREFUL_PLANS
+from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
 from skep.api.labels.table.rollouts import ROLLOUT_BAKE

@@ -42,7 +42,7 @@ from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_state import is_active
-from skep.api.behavior_changes import CAREFUL_PLANS, SAFE_UPDATES, VOLUME_HOMES
+from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, SAFE_UPDATES, VOLUME_HOMES
 from skep.api.types.claims import describe_outside_writer
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import UpdateState

@@ -33,7 +33,7 @@ from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
 from manager.state.queries.secret_versions import T, get_current_since_ns, get_original_name
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
-from skep.api.behavior_changes import IMAGE_PHASE
+from skep.api.behavior_changes.v0_4 import IMAGE_PHASE
 from skep.api.labels.table.services import Condition
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import (

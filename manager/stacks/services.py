@@ -30,7 +30,7 @@ from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
-from skep.api.behavior_changes import SAFE_UPDATES
+from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id

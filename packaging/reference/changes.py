@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from reference.markdown import format_table
-from skep.api.behavior_changes import CHANGES, BehaviorChange
+from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import CompatibilityLevel
 
-_NOTICE = "<!-- From here on, written by `make reference` from skep/api/behavior_changes.py. -->"
+_NOTICE = "<!-- From here on, written by `make reference` from skep/api/behavior_changes/. -->"
 
 
 def update_page(page: str) -> str:

@@ -2,7 +2,7 @@
 
 An upgraded cluster stays at the level of its previous release until an operator changes the level.
 The level alone selects behaviour: the schema of the cluster's state only says what the managers can
-store. `behavior_changes.py` lists the differences between the levels.
+store. `behavior_changes/` lists the differences between the levels.
 """
 
 from __future__ import annotations

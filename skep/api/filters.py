@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from skep.api.behavior_changes import PRUNE_EXCLUSIONS
+from skep.api.behavior_changes.v0_3 import PRUNE_EXCLUSIONS
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument
 

@@ -6,7 +6,7 @@ import argparse
 import os
 import sys
 
-from skep.api.behavior_changes import DOCKER_CONTEXT
+from skep.api.behavior_changes.v0_3 import DOCKER_CONTEXT
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.errors import SkepError

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.behavior_changes import CHANGES
+from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import NEWEST_LEVEL
 from tests.integration.cluster.releases import cache_release
 from tests.integration.node.registry import BINARY as REGISTRY

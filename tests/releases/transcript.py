@@ -81,7 +81,7 @@ class Step:
 class Correction:
     """A passage of a recorded transcript that was wrong, and the passage that is right.
 
-    subject:  that of the ungated row of `behavior_changes.CHANGES` that announces the change.
+    subject:  that of the ungated row of `behavior_changes` that announces the change.
     """
 
     subject: str

@@ -8,7 +8,7 @@ from manager.orchestrator.claims.core.consumers import list_task_claims
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import has_stack_default
-from skep.api.behavior_changes import SAFE_UPDATES
+from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.types.tasks import TaskState
 from tests.stateful.specs import BUDGET
 

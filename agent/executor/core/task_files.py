@@ -14,7 +14,7 @@ from agent.executor.core.task_to_container import (
     build_template_context,
     expand_container_spec,
 )
-from skep.api.behavior_changes import FILE_MODE_ZERO
+from skep.api.behavior_changes.v0_3 import FILE_MODE_ZERO
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.container_templates import TEMPLATE_NAME
 from skep.api.env_files import parse_env_secret

@@ -7,7 +7,10 @@ from __future__ import annotations
 
 from engine.containers.core import restart
 from engine.logs.core.log_options import check_log_config
-from skep.api.behavior_changes import ADDRESSES_WITHOUT_NETWORK, EXPOSED_PORTS_OF_JOINED_NETWORK
+from skep.api.behavior_changes.v0_5 import (
+    ADDRESSES_WITHOUT_NETWORK,
+    EXPOSED_PORTS_OF_JOINED_NETWORK,
+)
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument
 from skep.api.signals import parse_signal

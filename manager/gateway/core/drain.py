@@ -9,7 +9,8 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import has_stack_default
-from skep.api.behavior_changes import STREAMS_AT_STOP, TRAEFIK_DELAY
+from skep.api.behavior_changes.v0_3 import TRAEFIK_DELAY
+from skep.api.behavior_changes.v0_4 import STREAMS_AT_STOP
 from skep.api.labels.http import http_settings
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http import HTTP_DRAIN

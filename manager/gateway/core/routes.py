@@ -18,7 +18,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout
-from skep.api.behavior_changes import HTTP_RETRIES
+from skep.api.behavior_changes.v0_4 import HTTP_RETRIES
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.http import http_settings
 from skep.api.types.gateway import HttpRoute, Split

@@ -30,7 +30,7 @@ from manager.state.queries.node_status import (
     may_get_traffic,
 )
 from manager.state.queries.targets import is_target
-from skep.api.behavior_changes import ABSENT_DAEMON_UPDATES
+from skep.api.behavior_changes.v0_4 import ABSENT_DAEMON_UPDATES
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability
 

@@ -17,7 +17,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import find_latest
-from skep.api.behavior_changes import KEPT_SECRETS
+from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.secrets import SecretReference
 from skep.api.types.services import ServiceSpec

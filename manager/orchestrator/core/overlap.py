@@ -37,7 +37,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from manager.state.queries.stacks import has_stack_default, list_services
-from skep.api.behavior_changes import SAFE_UPDATES
+from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import is_database
 from skep.api.labels.autoscale import is_scaled_automatically

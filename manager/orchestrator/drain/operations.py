@@ -25,7 +25,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
 from manager.state.refs import resolve
-from skep.api.behavior_changes import DRAIN_ORDER
+from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.errors import InvalidArgument
 from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
 from skep.api.types.hazards import Hazard, HazardKind

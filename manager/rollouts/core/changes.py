@@ -36,7 +36,7 @@ from manager.state.queries.rollouts import (
     stable_service,
 )
 from manager.state.queries.secret_versions import describe_older_versions
-from skep.api.behavior_changes import ROLLOUT_STATES
+from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
 from skep.api.labels.table.rollouts import Strategy
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.nodes import NodeAvailability

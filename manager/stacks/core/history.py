@@ -16,7 +16,7 @@ from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.secret_versions import T, get_original_name, list_older_versions
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
 from manager.upgrades.core.features import REVISION_NOTES, FeatureUnavailable
-from skep.api.behavior_changes import CAREFUL_PLANS, CHECKOUT_COMMITS, SECOND_ROLLBACK
+from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, CHECKOUT_COMMITS, SECOND_ROLLBACK
 from skep.api.errors import InvalidArgument
 from skep.api.types.stacks import (
     MAX_COMMIT_LENGTH,

@@ -40,7 +40,7 @@ from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.stacks import list_services
-from skep.api.behavior_changes import WHOLE_RELEASES
+from skep.api.behavior_changes.v0_4 import WHOLE_RELEASES
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.overview import FindingLevel
 from skep.api.types.stacks import WatchState

@@ -15,7 +15,7 @@ from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
-from skep.api.behavior_changes import BehaviorChange
+from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel, get_level_of_release
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
 

@@ -13,7 +13,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.compatibility import get_level
-from skep.api.behavior_changes import BehaviorChange
+from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.errors import NotFound
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults

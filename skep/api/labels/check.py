@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes import MISTYPED_LABELS
+from skep.api.behavior_changes.v0_3 import MISTYPED_LABELS
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument

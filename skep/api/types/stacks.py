@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from skep.api.behavior_changes import BehaviorChange
+from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.hazards import Hazard

@@ -19,7 +19,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from skep.api.behavior_changes import COMPOSE_RULES, COMPOSE_SERVICES
+from skep.api.behavior_changes.v0_4 import COMPOSE_RULES, COMPOSE_SERVICES
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds

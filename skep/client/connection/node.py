@@ -7,7 +7,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
-from skep.api.behavior_changes import BehaviorChange
+from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import (
     NEWEST_LEVEL,
     Compatibility,

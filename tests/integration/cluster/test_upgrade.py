@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.behavior_changes import ROLLOUT_STATES
+from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import add_tls_ports, apply_policy, call_as_root, log_in

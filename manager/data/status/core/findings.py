@@ -16,7 +16,7 @@ from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.volume_ids import VolumeID, find_volume_owner
-from skep.api.behavior_changes import BACKUP_ADVICE
+from skep.api.behavior_changes.v0_4 import BACKUP_ADVICE
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.types.overview import Finding, StatusAdvice
 from skep.api.types.overview import FindingLevel as Level

@@ -22,7 +22,7 @@ from manager.state.queries.node_status import (
     is_unreachable,
     is_up,
 )
-from skep.api.behavior_changes import TWO_MANAGERS_ADVICE
+from skep.api.behavior_changes.v0_4 import TWO_MANAGERS_ADVICE
 from skep.api.raft_timing import (
     ELECTION_TICK_RANGE,
     ELECTION_TICK_S,

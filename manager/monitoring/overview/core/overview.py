@@ -17,7 +17,8 @@ from manager.monitoring.overview.core.observations import Observations
 from manager.orchestrator.data_loss.core.hazards import list_cluster_risks
 from manager.state.core.query import View
 from manager.state.queries.compatibility import is_change_disabled
-from skep.api.behavior_changes import GROUPED_FINDINGS, SUGGESTED_COMMANDS
+from skep.api.behavior_changes.v0_4 import SUGGESTED_COMMANDS
+from skep.api.behavior_changes.v0_5 import GROUPED_FINDINGS
 from skep.api.types.overview import Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 

@@ -26,7 +26,7 @@ from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import list_volume_copies
 from skep.api.anonymous_volumes import build_anonymous_volume_name
-from skep.api.behavior_changes import VOLUME_HOMES
+from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL

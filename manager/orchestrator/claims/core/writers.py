@@ -30,7 +30,8 @@ from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.targets import is_live_task
-from skep.api.behavior_changes import PRIVATE_DATA, VOLUME_HOMES
+from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
+from skep.api.behavior_changes.v0_5 import PRIVATE_DATA
 from skep.api.databases import is_database_server
 from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.container_spec import ContainerSpec

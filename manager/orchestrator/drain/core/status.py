@@ -20,7 +20,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
-from skep.api.behavior_changes import DRAIN_ORDER
+from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
 from skep.api.types.runs import TRIAL_LABEL

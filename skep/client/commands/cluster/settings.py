@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from skep.api.behavior_changes import CHANGES
+from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import NEWEST_LEVEL, Compatibility, CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.raft_timing import TIMING_SCHEMA, list_tick_violations

@@ -12,7 +12,7 @@ from typing import ParamSpec
 
 from msgspec import Struct
 
-from skep.api.behavior_changes import DOCTOR_EXPIRY
+from skep.api.behavior_changes.v0_3 import DOCTOR_EXPIRY
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.types.gateway import GatewayStatus

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes import FINDING_DETAILS
+from skep.api.behavior_changes.v0_4 import FINDING_DETAILS
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.overview import (

@@ -8,7 +8,7 @@ import time
 from collections.abc import Mapping
 from typing import Any, NoReturn, get_args
 
-from skep.api.behavior_changes import TOP_TRAFFIC
+from skep.api.behavior_changes.v0_4 import TOP_TRAFFIC
 from skep.api.errors import InvalidArgument, SkepError, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.reasons.errors import ErrorReason, parse_error_message

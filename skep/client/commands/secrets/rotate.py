@@ -14,7 +14,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes import ROTATION_GATES, ROTATION_WAITS
+from skep.api.behavior_changes.v0_3 import ROTATION_WAITS
+from skep.api.behavior_changes.v0_4 import ROTATION_GATES
 from skep.api.errors import InvalidArgument
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.contents import (

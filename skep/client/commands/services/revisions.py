@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from msgspec import Struct
 
-from skep.api.behavior_changes import HISTORIES
+from skep.api.behavior_changes.v0_3 import HISTORIES
 from skep.api.labels.table.services import SCHEDULE, SCHEDULE_TIMEZONE
 from skep.api.types.revisions import ServiceRevision
 from skep.api.types.services import Service, ServiceUpdateResponse

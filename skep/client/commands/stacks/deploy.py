@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes import STACK_BUILDS
+from skep.api.behavior_changes.v0_4 import STACK_BUILDS
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.reasons.errors import ErrorReason

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from skep.api.behavior_changes import VOLUME_HOMES
+from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec

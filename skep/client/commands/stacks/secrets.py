@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes import CAREFUL_PLANS
+from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS
 from skep.api.errors import SkepError
 from skep.api.types.stacks import (
     StackDeployRequest,

@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from functools import partial
 
-from skep.api.behavior_changes import DEPLOY_LOG
+from skep.api.behavior_changes.v0_4 import DEPLOY_LOG
 from skep.api.errors import NotFound
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.stacks import (

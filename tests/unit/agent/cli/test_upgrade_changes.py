@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
-from skep.api import behavior_changes as table
-from skep.api.behavior_changes import CHANGES
+from skep.api.behavior_changes import v0_3, v0_4, v0_5
+from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.services import Service
 from skep.client.machines.upgrade.core.survey import merge_reports
@@ -31,14 +31,14 @@ def report(**fields: object) -> str:
 @pytest.mark.parametrize(
     ("change", "affected"),
     [
-        (table.ROLLOUT_STATES, service("a", Labels={"skep.rollout.strategy": "canary"})),
-        (table.FILE_MODE_ZERO, service("a", {"Secrets": [{"File": {"Mode": 0}}]})),
-        (table.MISTYPED_LABELS, service("a", Labels={"skep.scheduler": "foo"})),
-        (table.MISTYPED_LABELS, service("a", {"Labels": {"skep.rollout.strategy": "canary"}})),
-        (table.NEW_LABELS, service("a", Labels={"skep.stateful": "true"})),
-        (table.DRAIN_ORDER, service("a", EndpointSpec={"Ports": [{"TargetPort": 80}]})),
-        (table.TRAEFIK_DELAY, service("a", Labels=TRAEFIK)),
-        (table.DOCKER_SOCKET, service("a", {"Mounts": [{"Source": "/var/run/docker.sock"}]})),
+        (v0_3.ROLLOUT_STATES, service("a", Labels={"skep.rollout.strategy": "canary"})),
+        (v0_3.FILE_MODE_ZERO, service("a", {"Secrets": [{"File": {"Mode": 0}}]})),
+        (v0_3.MISTYPED_LABELS, service("a", Labels={"skep.scheduler": "foo"})),
+        (v0_3.MISTYPED_LABELS, service("a", {"Labels": {"skep.rollout.strategy": "canary"}})),
+        (v0_3.NEW_LABELS, service("a", Labels={"skep.stateful": "true"})),
+        (v0_3.DRAIN_ORDER, service("a", EndpointSpec={"Ports": [{"TargetPort": 80}]})),
+        (v0_3.TRAEFIK_DELAY, service("a", Labels=TRAEFIK)),
+        (v0_3.DOCKER_SOCKET, service("a", {"Mounts": [{"Source": "/var/run/docker.sock"}]})),
     ],
 )
 def test_affected_services_are_named(change, affected: Service) -> None:
@@ -62,14 +62,14 @@ def test_release_without_levels_keeps_nothing() -> None:
     text = report(level=OLD, target=CompatibilityLevel.V0_3, services=[])
 
     assert "skep compatibility set" not in text
-    assert table.ROLLOUT_STATES.after in text
+    assert v0_3.ROLLOUT_STATES.after in text
 
 
 def test_node_outside_a_swarm_gets_only_its_own_changes() -> None:
     text = report(level=OLD, is_in_swarm=False)
 
-    assert table.PRUNE_EXCLUSIONS.after in text
-    assert table.ROLLOUT_STATES.after not in text
+    assert v0_3.PRUNE_EXCLUSIONS.after in text
+    assert v0_3.ROLLOUT_STATES.after not in text
 
 
 def test_newest_level_has_no_changes_to_name() -> None:
@@ -83,15 +83,15 @@ def test_upgrade_from_the_third_release_names_each_correction() -> None:
 
     corrections = [c for c in CHANGES if not c.is_gated and c.level is not CompatibilityLevel.V0_3]
     assert [change for change in corrections if change.after not in text] == []
-    assert table.SERVER_VERSION.after not in text
-    assert f"{table.FORCED_RUNS.after}. Affected: backup.\n" in text
+    assert v0_3.SERVER_VERSION.after not in text
+    assert f"{v0_4.FORCED_RUNS.after}. Affected: backup.\n" in text
 
 
 def test_upgrade_from_the_fourth_release_names_only_later_corrections() -> None:
     text = report(level=CompatibilityLevel.V0_3, running=CompatibilityLevel.V0_4, services=[])
 
-    assert table.DEFAULTS_OF_NEW_STACKS.describe() in text.partition("corrections since 0.4.0")[2]
-    assert table.FORCED_RUNS.subject not in text
+    assert v0_5.DEFAULTS_OF_NEW_STACKS.describe() in text.partition("corrections since 0.4.0")[2]
+    assert v0_4.FORCED_RUNS.subject not in text
 
 
 def test_downgrade_names_no_level_that_its_release_lacks() -> None:

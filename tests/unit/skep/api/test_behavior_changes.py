@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from skep.api import behavior_changes as table
-from skep.api.behavior_changes import CHANGES
+from skep.api.behavior_changes import table, v0_3
+from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 
 ROOT = Path(__file__).parents[4]
@@ -15,43 +15,43 @@ INVISIBLE = ()
 
 # Each entry under "Changed" of 0.3.0, by its first words.
 CHANGED_IN_0_3 = {
-    "Containers get a default AppArmor": (table.SECURITY_PROFILES,),
+    "Containers get a default AppArmor": (v0_3.SECURITY_PROFILES,),
     "The daemon and managers start faster": INVISIBLE,  # 0.4.0 no longer answers 503
-    "Managers need less CPU time": (table.MANAGER_TLS,),
-    "More than ten nodes": (table.FAILURE_DETECTION,),
+    "Managers need less CPU time": (v0_3.MANAGER_TLS,),
+    "More than ten nodes": (v0_3.FAILURE_DETECTION,),
     "From 128 nodes on": INVISIBLE,
-    "A root CA with an RSA key": (table.MANAGER_TLS,),
-    "The daemon raises the limits": (table.HOST_SETTINGS,),
+    "A root CA with an RSA key": (v0_3.MANAGER_TLS,),
+    "The daemon raises the limits": (v0_3.HOST_SETTINGS,),
     "A failed task, a changed node": INVISIBLE,
     "`docker service ls`, `skep status` and metrics": INVISIBLE,
     "Small API requests": INVISIBLE,
-    "`docker cp` of large files": (table.LARGE_UPLOADS,),
-    "Layers are compressed": (table.LAYER_DIGESTS,),
-    "`tlscacert` is optional": (table.DAEMON_SETTINGS, table.STANDALONE_MANAGERS),
-    "`skep secret rotate`": (table.ROTATION_WAITS,),
-    "`skep` prints errors": (table.COMMAND_OUTPUT,),
-    "`skep doctor` also fails": (table.DOCTOR_EXPIRY,),
-    "`docker node ls` marks": (table.OLD_NODES,),
-    "Without `-H`": (table.DOCKER_CONTEXT, table.COMMAND_OUTPUT),
-    "A drain starts": (table.DRAIN_ORDER,),
-    "`docker service logs` prints": (table.SERVICE_LOGS, table.TASK_INSPECTION),
-    "An operation that an older leader lacks": (table.OLD_NODES, table.STANDALONE_MANAGERS),
+    "`docker cp` of large files": (v0_3.LARGE_UPLOADS,),
+    "Layers are compressed": (v0_3.LAYER_DIGESTS,),
+    "`tlscacert` is optional": (v0_3.DAEMON_SETTINGS, v0_3.STANDALONE_MANAGERS),
+    "`skep secret rotate`": (v0_3.ROTATION_WAITS,),
+    "`skep` prints errors": (v0_3.COMMAND_OUTPUT,),
+    "`skep doctor` also fails": (v0_3.DOCTOR_EXPIRY,),
+    "`docker node ls` marks": (v0_3.OLD_NODES,),
+    "Without `-H`": (v0_3.DOCKER_CONTEXT, v0_3.COMMAND_OUTPUT),
+    "A drain starts": (v0_3.DRAIN_ORDER,),
+    "`docker service logs` prints": (v0_3.SERVICE_LOGS, v0_3.TASK_INSPECTION),
+    "An operation that an older leader lacks": (v0_3.OLD_NODES, v0_3.STANDALONE_MANAGERS),
     "New dependencies": INVISIBLE,
-    "Tasks of a service with Traefik's": (table.TRAEFIK_DELAY,),
-    "Connections to a rollout's side": (table.ROLLOUT_CONNECTIONS,),
-    "The package, the image": (table.HOST_SETTINGS,),
-    "`docker version`": (table.SERVER_VERSION,),
-    "A prune with several": (table.PRUNE_EXCLUSIONS,),
-    "A secret or config with mode 0": (table.FILE_MODE_ZERO,),
-    "Mistyped and misplaced": (table.MISTYPED_LABELS,),
-    "Nodes pull": (table.MOVED_TAGS,),
-    "Secrets, configs and networks cannot": (table.REMOVAL_IN_USE, table.ROLLOUT_ENDPOINTS),
-    "`docker service inspect` shows a rollout": (table.ROLLOUT_STATES,),
+    "Tasks of a service with Traefik's": (v0_3.TRAEFIK_DELAY,),
+    "Connections to a rollout's side": (v0_3.ROLLOUT_CONNECTIONS,),
+    "The package, the image": (v0_3.HOST_SETTINGS,),
+    "`docker version`": (v0_3.SERVER_VERSION,),
+    "A prune with several": (v0_3.PRUNE_EXCLUSIONS,),
+    "A secret or config with mode 0": (v0_3.FILE_MODE_ZERO,),
+    "Mistyped and misplaced": (v0_3.MISTYPED_LABELS,),
+    "Nodes pull": (v0_3.MOVED_TAGS,),
+    "Secrets, configs and networks cannot": (v0_3.REMOVAL_IN_USE, v0_3.ROLLOUT_ENDPOINTS),
+    "`docker service inspect` shows a rollout": (v0_3.ROLLOUT_STATES,),
     "Settings that 0.1.0 accepted": INVISIBLE,
-    "Services and tasks show": (table.INGRESS_ADDRESSES,),
-    "Binds of the data root": (table.DATA_ROOT_BINDS, table.OLD_API_VERSIONS),
-    "Tar contexts": (table.TAR_CONTEXTS,),
-    "JSON bodies": (table.INPUT_LIMITS,),
+    "Services and tasks show": (v0_3.INGRESS_ADDRESSES,),
+    "Binds of the data root": (v0_3.DATA_ROOT_BINDS, v0_3.OLD_API_VERSIONS),
+    "Tar contexts": (v0_3.TAR_CONTEXTS,),
+    "JSON bodies": (v0_3.INPUT_LIMITS,),
     "Python modules": INVISIBLE,
     "Cluster state has schema 3": INVISIBLE,
 }
@@ -84,14 +84,14 @@ def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
         assert page.count(row) == 1
 
 
-def test_table_holds_every_row_of_its_module() -> None:
-    source = Path(table.__file__).read_text()
+def test_table_holds_every_row_of_every_release() -> None:
+    source = "".join(path.read_text() for path in Path(table.__file__).parent.glob("v*.py"))
     rows = re.findall(r"(?:: Final = |^    )(?:BehaviorChange|_[a-z_0-9]+)\(", source, re.MULTILINE)
 
     assert len(CHANGES) == len(rows)
 
 
 def test_only_kept_changes_are_withheld_and_only_below_their_level() -> None:
-    assert table.ROLLOUT_STATES.is_disabled_at(CompatibilityLevel.V0_2)
-    assert not table.SERVER_VERSION.is_disabled_at(CompatibilityLevel.V0_2)
+    assert v0_3.ROLLOUT_STATES.is_disabled_at(CompatibilityLevel.V0_2)
+    assert not v0_3.SERVER_VERSION.is_disabled_at(CompatibilityLevel.V0_2)
     assert [change for change in CHANGES if change.is_disabled_at(NEWEST_LEVEL)] == []
