@@ -212,7 +212,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "GatewayStatus": classify(Problems=MESSAGE),
     },
     "skep.api.types.hazards": {
-        "Hazard": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
+        "Hazard": classify("Kind Object Name", Message=MESSAGE, Remedy=MESSAGE),
     },
     "skep.api.types.image_cleanup": {
         "ClusterImage": classify("Name Repository Tags Namespace Digest Source Nodes UserNodes Services Rollbacks"),

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 from enum import StrEnum
+from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
+
+_DIGEST_LENGTH: Final = 6
 
 
 class HazardKind(StrEnum):
@@ -25,14 +30,28 @@ class HazardKind(StrEnum):
 
 
 class Hazard(Struct, frozen=True, kw_only=True):
-    """A risk of an operation that is nevertheless allowed.
+    """A risk of an operation.
 
     Kind: a `HazardKind`, typed as a string so that clients accept the kinds of later releases.
     Object: the kind and name of the object, as in `service shop_db`.
     Remedy: the command to run, or the line to write, that avoids the risk.
+    Name: set only for a *blocking* hazard, which stops a deploy until the request accepts this
+    name. It has the form `data:db:3f2a1c`, and its digest identifies one change of one revision.
     """
 
     Kind: str
     Object: str
     Message: str
     Remedy: str
+    Name: str = ""
+
+    def as_blocking(self, *facts: object, stack: str = "") -> Hazard:
+        """Return the hazard with a name, so that it stops a deploy.
+
+        facts:  the values that identify the harm, such as the old and the new volume. The digest
+                is public, so they must not include a secret's value.
+        stack:  the stack whose prefix the name omits.
+        """
+        subject = self.Object.partition(" ")[2].removeprefix(f"{stack}_")
+        digest = hashlib.sha256("\0".join(map(str, facts)).encode()).hexdigest()
+        return replace(self, Name=f"{self.Kind}:{subject}:{digest[:_DIGEST_LENGTH]}")
