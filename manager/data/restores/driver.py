@@ -67,8 +67,8 @@ class RestoreDriver(Driver):
             # A start on the mix could damage the old data too.
             await run.update(block_rollback)
             raise Unavailable(
-                f"{error.message}; the tasks stay stopped until all their old data is back, or "
-                f"until `skep volume cancel {run.id[:12]}`"
+                f"{error.message}; the tasks stay stopped until all their old data is back. "
+                f"`skep volume cancel {run.id[:12]}` would start them on a mix of old and new data"
             ) from error
 
     def on_switch(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:

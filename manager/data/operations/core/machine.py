@@ -145,12 +145,16 @@ def end_operation(
     return replace(operation, phase=phase, message=message)
 
 
+def is_installing(operation: VolumeOperation) -> bool:
+    """Return whether a node may have replaced some of the operation's volumes, but not all."""
+    return operation.is_irreversible and operation.phase is Phase.FINISHING
+
+
 def may_cancel(state: State, operation: VolumeOperation) -> bool:
     """Return whether an active operation can be cancelled: not while a node installs its data."""
-    is_installing = operation.is_irreversible and operation.phase is Phase.FINISHING
     is_blocked = operation.restore is not None and operation.restore.is_blocked
     target = state.unfiltered.nodes.get(operation.target_node_id)
-    return not is_installing or is_blocked or not is_up(target)
+    return not is_installing(operation) or is_blocked or not is_up(target)
 
 
 def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOperation:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from manager.data.backups.core.schedule import compute_backup_due_ns, compute_check_due_ns
-from manager.data.operations.core.machine import may_cancel
+from manager.data.operations.core.machine import is_installing
 from manager.data.status.core.proofs import check_proof
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.core.cron_schedule import CronSchedule
@@ -46,7 +46,7 @@ def list_problems(view: View, now_ns: int) -> list[Finding]:
     repositories = [
         f for record in view.backup_repositories for f in _check_repository(view, record, now_ns)
     ]
-    operations = [_report_stuck(view, o) for o in view.volume_operations if is_stuck(o, now_ns)]
+    operations = [_report_stuck(o) for o in view.volume_operations if is_stuck(o, now_ns)]
     operations += [_report_stalled(o) for o in view.volume_operations if _is_stalled_backup(o)]
     return [*_check_pause(view), *backups, *repositories, *operations]
 
@@ -159,12 +159,13 @@ def is_stuck(operation: VolumeOperation, now_ns: int) -> bool:
     return operation.holds_claims and now_ns - operation.stopped_ns > STUCK_AFTER_NS
 
 
-def _report_stuck(view: View, operation: VolumeOperation) -> Finding:
+def _report_stuck(operation: VolumeOperation) -> Finding:
     message = f"its {operation.kind} has kept its tasks stopped since "
     message += _format_time(operation.stopped_ns)
     message += f": {hide_in_text(operation.message)}" if operation.message else ""
-    command = "skep volume "
-    command += f"cancel {operation.id[:12]}" if may_cancel(view, operation) else "operations"
+    # After the switch, a cancel may start the tasks on a mix of old and new data.
+    is_safe = not is_installing(operation)
+    command = "skep volume " + (f"cancel {operation.id[:12]}" if is_safe else "operations")
     subject = get_subject(next(iter(operation.volumes), CLUSTER_STATE), operation.owner)
     return subject.report(Level.ERROR, "operation-stuck", message, command)
 

@@ -137,12 +137,12 @@ def test_tasks_stay_stopped_until_a_rollback_has_installed_the_whole_set(world, 
     assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
 
 
-def test_status_advises_to_cancel_a_blocked_rollback(world, blocked):
+def test_status_does_not_advise_a_start_on_mixed_data(world, blocked):
     world.wait(120)
 
     advice = {f.Reason: f.Command for f in list_problems(world.view, world.env.store.now_ns())}
 
-    assert advice["operation-stuck"] == f"skep volume cancel {blocked.OperationID[:12]}"
+    assert advice["operation-stuck"] == "skep volume operations"
 
 
 def test_blocked_rollback_can_be_cancelled(world, blocked):
