@@ -74,6 +74,11 @@ install_redis() {
     conda_install "$PWD/env" redis-server=8.8.0
 }
 
+install_gunicorn() { # with a driver for PostgreSQL
+    "$top/../../.venv/bin/python" -m pip install -q --disable-pip-version-check --only-binary=:all: \
+        --target env gunicorn==27.0.1 psycopg2-binary==2.9.13
+}
+
 install_rclone() { # an S3 server; Debian's rclone is too old to be one
     conda_install "$PWD/env" rclone=1.73.3
 }

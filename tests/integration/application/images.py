@@ -63,6 +63,20 @@ def make_hub_images():
     return [python, _make_postgres(), _make_redis()]
 
 
+def save_gunicorn():
+    """Return an archive of `python:3-slim`, in which gunicorn and psycopg2 are installed."""
+    script, library = _find("gunicorn", "gunicorn"), Path(os.__file__).parent
+    packages = script.parents[1]
+    unused = ("test", "site-packages", "config-", "idlelib", "sitecustomize", "lib-dynload")
+    files = [path for path in library.iterdir() if not path.name.startswith(unused)]
+    files += [*library.glob("lib-dynload/*"), packages, *packages.glob("psycopg2/*.so")]
+    program = b"#!/bin/python3\nfrom gunicorn.app.wsgiapp import run\nrun()\n"
+    links = [ImageFile("bin/python3", str(_PYTHON)), ImageFile("bin/gunicorn", program)]
+    layers = [busybox_layer(), _copy([_PYTHON], files), make_layer(links)]
+    config = {"Env": ["PATH=/bin", f"PYTHONPATH={packages}"]}
+    return docker_archive([ImageSpec(["python:3-slim"], layers, config)])
+
+
 def save_database(name):
     """Return an archive of the stand-in for a database's image."""
     makers = {"postgres": _make_postgres, "redis": _make_redis, "sqlite": _make_sqlite}

@@ -1,0 +1,1 @@
+"""Everyday mistakes, deployed onto a running application with gunicorn and PostgreSQL."""

@@ -1,0 +1,71 @@
+"""No mistake loses a row or breaks the site with the exit code 0, and each is named.
+
+The project has no labels, and its web server has no health check. Each test prints the deploy's
+output and the number of failed requests; `-rP` shows them.
+"""
+
+import re
+import sys
+
+import pytest
+
+from tests.integration.application.customer import describe_photo
+from tests.integration.mistakes.table import MISTAKES
+from tests.manual.conftest import needs_hosts
+from tests.support.waiting import wait_until
+
+pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(900)]
+
+
+def query(shop, sql):
+    return shop.run(f'skep exec shop_db psql -U shop -XAtq -c "{sql}"').splitlines()
+
+
+def check_site(shop):
+    """Check that every node takes orders, and that all acknowledged orders are whole."""
+    orders = shop.customer.acknowledged
+    last = max(orders.copy(), default=0)
+
+    def is_served():
+        return any(n > last and n + 1 in orders and n + 2 in orders for n in orders.copy())
+
+    wait_until(is_served, "every node to take an order", 60)
+    photos = {f"{number}|{describe_photo(number)}" for number in orders.copy()}
+    wait_until(lambda: photos <= set(query(shop, "table orders")), "all orders to ship", 60)
+    uploads = shop.run("skep exec shop_worker sh -c 'cd /uploads && grep -H . *'")
+    assert photos <= set(uploads.replace(":", "|").splitlines())
+
+
+@pytest.fixture(autouse=True)
+def _return_to_good_release(shop):
+    shop.customer.failures.clear()
+    yield
+    shop.run("git checkout -qf main; git clean -qf; skep deploy --prune")
+
+
+def test_good_release_fails_no_request(shop):
+    output = shop.run("sed -i 's/order {/last order {/' app.py; skep deploy")
+
+    check_site(shop)
+    assert max(shop.customer.acknowledged.copy().items())[1].startswith("last order")
+    assert "Hazard" not in output
+    assert shop.customer.failures == []
+
+
+@pytest.mark.parametrize("name", MISTAKES)
+def test_mistake(shop, name):
+    mistake, served = MISTAKES[name], len(shop.customer.acknowledged)
+    shop.run(mistake.change)
+
+    try:
+        output = shop.run(f"skep deploy {mistake.flags}", 0 if mistake.is_harmless else 1)
+    finally:
+        if mistake.repair:
+            query(shop, mistake.repair)
+
+    check_site(shop)
+    failures = shop.customer.failures.copy()
+    sent = len(shop.customer.acknowledged) - served + len(failures)
+    sys.stdout.write(f"{output}\n{name}: {len(failures)} of {sent} requests failed\n")
+    assert re.search(mistake.cause, output)
+    assert mistake.interrupts or failures == []
