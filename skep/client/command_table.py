@@ -37,6 +37,8 @@ class Entry(Struct, frozen=True):
 # ruff: noqa: E501 - one line for each command
 SECTIONS: Mapping[str, Sequence[Entry]] = {
     "Deploy": (
+        Entry("init", "skep.client.commands.init:INIT", "propose health checks, a host name and backups"),
+
         Entry("stack", "", "plan, deploy, inspect, roll back and remove whole stacks"),
         Entry("stack plan", "skep.client.commands.stacks.deploy:PLAN", "show what a deploy would change"),
         Entry("stack deploy", "skep.client.commands.stacks.deploy:DEPLOY", "deploy a stack, wait for it, and roll it back if it fails"),

@@ -13,10 +13,10 @@ from skep.client.compose.core.yaml_nodes import Node, parse_yaml
 
 # Check UTF-32 first: its little-endian BOM starts with the UTF-16 BOM.
 _ENCODINGS_BY_MARK: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
+    (codecs.BOM_UTF32_LE, "utf-32-le"),
+    (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"),
+    (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 
 STDIN: Final = "-"
@@ -29,17 +29,19 @@ def decode_text(data: bytes, file: str) -> str:
 
     Errors: ComposeError for a legacy encoding, which cannot be guessed safely.
     """
-    encoding = _detect_encoding(data)
+    encoding = detect_encoding(data)
     try:
         text = data.decode(encoding)
     except UnicodeDecodeError as error:
         location = Location(file, data.count(b"\n", 0, error.start) + 1)
-        message = f"the text is not valid {encoding.upper()}: save the file as UTF-8"
+        name = encoding.upper().removesuffix("-LE").removesuffix("-BE")
+        message = f"the text is not valid {name}: save the file as UTF-8"
         raise ComposeError(location.describe(message)) from None
     return text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 
 
-def _detect_encoding(data: bytes) -> str:
+def detect_encoding(data: bytes) -> str:
+    """Return the name of the codec that decodes a file, and keeps its byte order mark."""
     for mark, encoding in _ENCODINGS_BY_MARK:
         if data.startswith(mark):
             return encoding

@@ -120,6 +120,35 @@ def load_stack(
 
 
 @dataclass(frozen=True, slots=True)
+class MergedProject:
+    """A project's model, the absolute paths of its compose files, and their contents."""
+
+    model: Section
+    paths: Sequence[str]
+    files: Files
+
+
+def merge_project(
+    paths: Sequence[str],
+    environment: Mapping[str, str],
+    env_files: Sequence[str],
+    profiles: Sequence[str],
+) -> MergedProject:
+    """Merge compose files by Compose's rules, without reading secrets. Errors: ComposeError."""
+    cwd = _get_working_directory(environment)
+    files, report = Files(cwd, None), Report(Dialect.COMPOSE, has_new_defaults=True)
+    request = _Request(paths, None, environment, env_files, profiles, cwd, files, lambda: True)
+    paths, scope = _find_project(request, report)
+    name = _choose_name(request, paths, scope, report)
+    scope = Scope(scope.directory, overlay({"COMPOSE_PROJECT_NAME": name}, scope.variables))
+    model = Project(files, environment, report).load(paths, scope, _COMMAND_LINE)
+    apply_label_blocks(model, report)
+    report.check()
+    profiles = profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
+    return MergedProject(select_profiles(model, profiles)[0], paths, files)
+
+
+@dataclass(frozen=True, slots=True)
 class _Request:
     paths: Sequence[str]
     name: str | None

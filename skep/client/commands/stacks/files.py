@@ -37,6 +37,11 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="STACK",
         help="the stack's name (default: the file's `name`, or else its directory's name)",
     )
+    add_file_flags(parser)
+
+
+def add_file_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that select files and profiles."""
     for flags, metavar, text in (
         (("-c", "--compose-file"), "FILE", "a compose file, or - (default: compose.yaml)"),
         (("--env-file",), "FILE", "a file of variables (default: .env)"),

@@ -1,0 +1,74 @@
+"""Choose a health check that uses only the programs which an image is known to have."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+# While an official image initializes its data, its temporary server has no TCP port.
+_DATABASE_TESTS: Final = {
+    "postgres": "pg_isready -h 127.0.0.1 -U $${POSTGRES_USER:-postgres} -d postgres",
+    "mysql": "mysqladmin ping -h 127.0.0.1",
+    "mariadb": "mariadb-admin ping -h 127.0.0.1",
+    "redis": "redis-cli ping 2>&1 | grep -E 'PONG|NOAUTH'",
+    "valkey": "valkey-cli ping 2>&1 | grep -E 'PONG|NOAUTH'",
+}
+_MAY_CHANGE_PORT: Final = re.compile(r"port|bind|listen|^-[pP]|\.conf\b")
+
+# Any status below 500 passes, since `/` may redirect, need a login or not exist.
+_PYTHON: Final = (
+    "python3 -c \"import http.client as h; c = h.HTTPConnection('127.0.0.1:PORT'); "
+    "c.request('GET', '/'); exit(c.getresponse().status >= 500)\""
+)
+_NODE: Final = (
+    "node -e \"http.get('http://127.0.0.1:PORT/', r => process.exit(+(r.statusCode >= 500)))\""
+)
+_WGET: Final = "wget -S -T 5 -O /dev/null http://127.0.0.1:PORT/ 2>&1 | grep 'HTTP/1.. [1-4]'"
+_CURL: Final = "curl -sSI http://127.0.0.1:PORT/ | grep '^HTTP/1.. [1-4]'"
+_HTTP_TESTS: Final = {
+    "python": _PYTHON,
+    "node": _NODE,
+    **dict.fromkeys(("nginx", "php", "wordpress"), _CURL),
+    **dict.fromkeys(("alpine", "busybox", "caddy"), _WGET),
+}
+_INSTRUCTION: Final = re.compile(
+    r"^[ \t]*(?:HEALTHCHECK\s|FROM[ \t]+(?:--\S+[ \t]+)*(\S+)(?:[ \t]+AS[ \t]+(\S+))?)",
+    re.IGNORECASE | re.MULTILINE,
+)
+
+
+class BaseImage(NamedTuple):
+    """The image that a service runs or is built on, and whether its Dockerfile adds a check."""
+
+    reference: str = ""
+    has_health_check: bool = False
+
+    @property
+    def name(self) -> str:
+        """The last part of the repository, such as `python`."""
+        return re.split("[:@]", self.reference.rpartition("/")[2])[0]
+
+
+def find_base_image(dockerfile: str, target: str) -> BaseImage:
+    """Return the base of a Dockerfile's target stage, by default the last one."""
+    stages: dict[str, BaseImage] = {}
+    name, base = "", BaseImage()
+    for parent, alias in _INSTRUCTION.findall(dockerfile):
+        if parent:
+            name, base = alias.lower(), stages.get(parent.lower(), BaseImage(parent))
+        else:
+            base = base._replace(has_health_check=True)
+        stages[name] = base
+    return stages.get(target.lower(), BaseImage()) if target else base
+
+
+def choose_database_test(image: BaseImage, command: Sequence[str]) -> str:
+    """Return a shell command that checks a database server, or "" if none is sure to work."""
+    return "" if any(map(_MAY_CHANGE_PORT.search, command)) else _DATABASE_TESTS.get(image.name, "")
+
+
+def choose_http_test(image: BaseImage, port: int) -> str:
+    """Return a shell command that checks a web server, or "" if none is sure to work."""
+    default = _WGET if "alpine" in image.reference.rpartition(":")[2] else ""
+    return _HTTP_TESTS.get(image.name, default).replace("PORT", str(port))
