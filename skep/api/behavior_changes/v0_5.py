@@ -264,3 +264,29 @@ BACKUP_TURNS: Final = _corrected(
     "can hold up other scopes' backups and restores, and passes `skep status`",
     "lets them pass, and is a warning after ten minutes",
 )
+UNDECIDED_CHECKS: Final = _corrected(
+    "a canary's check whose results are clearly bad, but too few to fail it",
+    "is `passing` or `pending`, and lets the step end",
+    "is `undecided`, and holds the step",
+)
+PREFIX_REDIRECTS: Final = _gated(
+    "`GET /app`, if `skep.http.strip-prefix` removes `/app`",
+    "reaches a task as `/`",
+    "is redirected to `/app/`",
+)
+SCHEDULED_ATTEMPTS: Final = _gated(
+    "a failed run of a job that gets its schedule without a restart policy (in a stack, with the "
+    "defaults 0.5.0)",
+    "is repeated without a limit",
+    "is not repeated",
+)
+FIRST_PROBES: Final = _corrected(
+    "the first health check of a stack's task with new data, without `start_period`",
+    "runs after at most five seconds",
+    "runs after `interval`, as under Compose",
+)
+STACK_REVISION_NUMBERS: Final = _stack_default(
+    "the text about a stack's canary or history",
+    "has the service's revision numbers, and every column",
+    "has the stack's numbers with commit and message; all columns need `--wide`",
+)
