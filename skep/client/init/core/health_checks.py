@@ -24,7 +24,7 @@ _PYTHON: Final = (
 _NODE: Final = (
     "node -e \"http.get('http://127.0.0.1:PORT/', r => process.exit(+(r.statusCode >= 500)))\""
 )
-_WGET: Final = "wget -S -T 5 -O /dev/null http://127.0.0.1:PORT/ 2>&1 | grep 'HTTP/1.. [1-4]'"
+_WGET: Final = "wget -S -O /dev/null http://127.0.0.1:PORT/ 2>&1 | grep 'HTTP/1.. [1-4]'"
 _CURL: Final = "curl -sSI http://127.0.0.1:PORT/ | grep '^HTTP/1.. [1-4]'"
 _HTTP_TESTS: Final = {
     "python": _PYTHON,

@@ -26,7 +26,7 @@ NEW = {"a": {"b": {"new": 1}}}
             "a:\n  b:\n    c: |\n      # x\n    new: 1\n  d:\n",
         ),
         ("a: {b: {c: é🐝, }}\n", "a: {b: {c: é🐝, new: 1, }}\n"),
-        ("a: {b: {c: }}\n", "a: {b: {c: , new: 1 }}\n"),
+        ("a: {b: {c: }}\n", "a: {b: {c: , new: 1}}\n"),
         ("a: {b: {}}\n", "a: {b: {new: 1}}\n"),
         ("a: {b, c}\n", "a: {b: {new: 1}, c}\n"),
         ("x: &x {}\na:\n  b:\n    <<: *x\n", "x: &x {}\na:\n  b:\n    <<: *x\n    new: 1\n"),
