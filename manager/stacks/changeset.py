@@ -13,6 +13,7 @@ from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
 from manager.state.queries.stacks import find_latest, get_defaults
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     FieldChange,
@@ -44,6 +45,7 @@ class Changeset:
     target:      the stack's final state, if some writes are deferred to later steps.
     cause:       why a deploy is undone, for the rollouts that this aborts.
     notes:       an object and a text for each guard that stays or returns when a deploy is undone.
+    plan_notes:  the guesses, and the differences from Compose, that the plan shows.
     kept_ids:    the secrets and configs that guards name, which stay when a deploy is undone.
     """
 
@@ -70,6 +72,7 @@ class Changeset:
     target: StackSnapshot | None = None
     cause: str = ""
     notes: list[tuple[str, str]] = field(default_factory=list)
+    plan_notes: list[PlanNote] = field(default_factory=list)
     kept_ids: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:

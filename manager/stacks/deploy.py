@@ -25,6 +25,7 @@ from manager.stacks.core.ended_backups import iter_backup_hazards
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
@@ -223,7 +224,9 @@ async def deploy_stack(
         response = replace(
             response, Hazards=plan.Hazards, Defaults=changeset.defaults, Phases=phases
         )
-        response = record_notes(tx, stack, response, request)
+        response = record_notes(tx, stack, replace(response, Notes=plan.Notes), request)
+        if request.ShowsNotes:
+            record_shown_notes(tx, stack, plan.Notes)
         return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
 
     return await env.store.update(change)
@@ -248,6 +251,8 @@ def _simulate_deploy(
         changeset.hazards += iter_backup_hazards(tx, backups, changeset.list_pruned_services())
         phases = divide_into_steps(changeset, applied_request, baseline)
     plan_id = _compute_plan_id(changeset, request)
+    notes = [*request.Notes, *changeset.plan_notes]
+    notes = mark_new_notes(tx, stack, notes, has_changes=bool(changes))
     # Write the revision and all steps too, so that the size limit and authorization cover them.
     revision = start_revision(changeset, baseline, "", request.Deadline)
     changeset.errors += simulate_steps(tx, revision)
@@ -260,6 +265,7 @@ def _simulate_deploy(
         Hazards=changeset.list_hazards(),
         Defaults=changeset.defaults,
         Phases=phases,
+        Notes=notes,
     )
 
 

@@ -229,7 +229,7 @@ def _filter_request(
     auth = {
         name: value for name, value in request.RegistryAuth.items() if ("service", name) in keys
     }
-    return replace(request, Spec=part, RegistryAuth=auth)
+    return replace(request, Spec=part, RegistryAuth=auth, Notes=[], ShowsNotes=False)
 
 
 def _undo_changes(

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.members import with_network_names
+from manager.stacks.core.shown_notes import list_shown_digests
 from manager.state.core.query import Rows, View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -82,8 +83,9 @@ def add_revision(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Store a revision under its stack's next number."""
     latest = find_latest(tx, revision.stack)
     number = 1 if latest is None else latest.number + 1
+    shown_notes = list_shown_digests(tx, revision.stack)
     return tx.stack_revisions.create(
-        replace(revision, id=f"{revision.stack}.{number}", number=number)
+        replace(revision, id=f"{revision.stack}.{number}", number=number, shown_notes=shown_notes)
     )
 
 

@@ -87,6 +87,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "known_failures": 4,
         "watch_ns": 4,
         "watch": 4,
+        "shown_notes": 5,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},
     Task: {

@@ -129,6 +129,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     judges_release:  a rollout waits, and fails, for the other services of the deploy.
     watch_ns:  the length of the watch period that follows a success; 0 for none.
     watch:     that period, once it has begun.
+    shown_notes:  the digests of the plan's notes that this deploy or an earlier one has shown.
 
     The other fields are cleared when the deploy ends. Those that a rollback needs are kept until
     the end of the watch period:
@@ -177,6 +178,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     known_failures: dict[str, list[str]] = field(default_factory=dict)
     watch_ns: int = 0
     watch: WatchPeriod | None = None
+    shown_notes: list[str] = field(default_factory=list)
 
     @property
     def is_watched(self) -> bool:

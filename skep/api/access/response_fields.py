@@ -305,6 +305,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "Finding": classify("Reason Kind Name Command Since After TaskID ServiceID Stack NodeID", Message=MESSAGE, Output=LOGS),
         "StatusCheck": classify("Name"),
     },
+    "skep.api.types.plan_notes": {
+        "PlanNote": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
+    },
     "skep.api.types.providers": {
         "JobRule": classify("User Claims"),
         "Provider": classify("Name Issuer CA Lifetime ClientID PublicClientSecret Scopes RedirectURI NameClaim GroupsClaim Audience"),

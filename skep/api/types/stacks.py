@@ -11,6 +11,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.plan_notes import PlanNote
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.process.times import MINUTE_NS
@@ -107,6 +108,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     unset, the stack's defaults apply. If false, new secret values survive a failed deploy.
     DeniedServices: the services whose registry denied access because the client is not logged in.
     Project: the settings that later clients use to load the files; null keeps the stored settings.
+    Notes: the client's notes on the files. The response has them too, before the managers' notes.
+    ShowsNotes: the client prints the response's new notes, so later plans need not repeat them.
     """
 
     Spec: StackSpec
@@ -123,6 +126,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RestoreSecrets: bool | None = None
     DeniedServices: list[str] = field(default_factory=list)
     Project: StackProject | None = None
+    Notes: list[PlanNote] = field(default_factory=list)
+    ShowsNotes: bool = False
 
 
 class StackSettings(Struct, frozen=True, kw_only=True):
@@ -237,6 +242,7 @@ class StackPlan(Struct, frozen=True, kw_only=True):
     Phases: list[PlannedPhase] = field(default_factory=list)
     Defaults: StackDefaults | None = None
     Builds: list[StackBuild] | UnsetType = UNSET
+    Notes: list[PlanNote] = field(default_factory=list)
 
 
 class StackRollbackPlan(Struct, frozen=True, kw_only=True):
@@ -269,6 +275,7 @@ class StackDeployResponse(Struct, frozen=True, kw_only=True):
     Hazards: list[Hazard] = field(default_factory=list)
     Defaults: StackDefaults = StackDefaults.V0_3
     Phases: list[PlannedPhase] = field(default_factory=list)
+    Notes: list[PlanNote] = field(default_factory=list)
 
 
 class DeployState(StrEnum):

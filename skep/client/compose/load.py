@@ -21,6 +21,7 @@ import msgspec
 
 from skep.api.behavior_changes.v0_4 import COMPOSE_RULES, COMPOSE_SERVICES
 from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.builds import (
@@ -86,6 +87,7 @@ class LoadedStack:
     commands: Mapping[str, SecretCommand] = field(default_factory=dict)
     private: PrivateValues = field(default_factory=PrivateValues)
     builds: Mapping[str, ServiceBuild] = field(default_factory=dict)
+    notes: tuple[PlanNote, ...] = ()
 
 
 def load_stack(
@@ -275,13 +277,13 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     spec = convert_stack(namespace, inactive, contents)
     report.check()
     try:
-        msgspec.json.encode((spec, project_settings))
+        msgspec.json.encode((spec, project_settings, report.notes))
     except UnicodeEncodeError:
         raise ComposeError("a variable or a path that the files use is not valid UTF-8") from None
     commands = list_secret_commands(namespace)
-    hazards = tuple(report.hazards)
+    hazards, notes = tuple(report.hazards), tuple(dict.fromkeys(report.notes))
     return LoadedStack(
-        spec, report.warnings, hazards, project_settings, commands, report.private, builds
+        spec, report.warnings, hazards, project_settings, commands, report.private, builds, notes
     )
 
 

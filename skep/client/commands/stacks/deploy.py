@@ -49,6 +49,7 @@ from skep.client.commands.stacks.hotfix import (
     send_when_idle,
 )
 from skep.client.commands.stacks.notes import add_commit_flag, add_message_flag, with_notes
+from skep.client.commands.stacks.plan_notes import add_all_notes_flag, report_notes, shows_notes
 from skep.client.commands.stacks.secrets import (
     add_secret_flags,
     add_show_values_flag,
@@ -106,6 +107,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
     _add_build_flags(parser)
     add_secret_flags(parser)
     add_show_values_flag(parser)
+    add_all_notes_flag(parser)
     add_hotfix_flags(parser)
 
 
@@ -180,6 +182,8 @@ def _build_request(
         RestoreSecrets=args.restore_secrets,
         DeniedServices=denied_services,
         Project=loaded.project,
+        Notes=[*loaded.notes],
+        ShowsNotes=shows_notes(args),
     )
     return request, loaded, builds
 
@@ -217,6 +221,7 @@ def _plan(args: argparse.Namespace) -> int:
     plan = redact_result(builds.describe(plan) if builds else plan, args, loaded)
     print_hazards(plan.Hazards)
     print_warnings(plan.Warnings)
+    plan = report_notes(plan, request, args)
     _print_phases(args, plan.Phases)
     print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
     if plan.Errors:
@@ -346,6 +351,8 @@ def _start_and_wait(
     response = redact_result(replace(response, Hazards=hazards), args, loaded)
     print_hazards(response.Hazards)
     print_warnings(response.Warnings)
+    if isinstance(body, StackDeployRequest):
+        response = report_notes(response, body, args)
     _print_phases(args, response.Phases)
     if response.IsUnchanged:
         lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.plan_notes import PlanNote
 from skep.client.compose.core.private_values import PrivateValues
 
 MAX_VALUES: Final = 200_000
@@ -71,6 +72,7 @@ class Report:
         self.is_compose = dialect is Dialect.COMPOSE
         self.has_new_defaults = has_new_defaults
         self.hazards: list[Hazard] = []
+        self.notes: list[PlanNote] = []
         self.private = PrivateValues()
         self._is_pinned = is_pinned
         self._warnings: dict[tuple[str, int, str, str], str] = {}
@@ -127,6 +129,10 @@ class Report:
         self.spend(location, _VALUES_PER_WARNING)
         message = location._replace(key="").describe(text)
         self.hazards.append(Hazard(Kind=kind, Object=subject, Message=message, Remedy=remedy))
+
+    def add_note(self, kind: str, subject: str, text: str, remedy: str) -> None:
+        """Add a note, which shows a guess or a difference from Compose. See `PlanNote`."""
+        self.notes.append(PlanNote(Kind=kind, Object=subject, Message=text, Remedy=remedy))
 
     def warn(self, location: Location, text: str) -> None:
         """Add a warning."""
