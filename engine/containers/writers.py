@@ -9,7 +9,14 @@ from engine.core.owners import COMPOSE_PROJECT_LABEL
 from engine.runtime.core.mount_record import MountRecord
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.claims import VolumeUse
-from skep.api.writers import WritableMount, Writer, WriterKind, build_accesses, find_bound_folder
+from skep.api.writers import (
+    WritableMount,
+    Writer,
+    WriterKind,
+    build_accesses,
+    find_bound_folder,
+    get_writer_image,
+)
 
 _COMPOSE_ONE_OFF_LABEL = "com.docker.compose.oneoff"
 _SERVICE_LABEL = "com.docker.swarm.service.name"
@@ -37,7 +44,7 @@ def to_writer(record: ContainerRecord) -> Writer:
         kind=kind,
         stack=record.task_stack or record.stack,
         service=labels.get(_SERVICE_LABEL, ""),
-        image=record.config.Image,
+        image=get_writer_image(record.config.Image, labels),
         command=(record.path, *record.args),
         accesses=build_accesses(record.config.Image, mounts, labels),
     )

@@ -6,8 +6,10 @@ Backups and the rules on writers share this definition.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
+
+from skep.api.labels.table.services import BUILT_DATABASE
 
 _IMAGE: Final = re.compile(
     r"(?:^|/)(?:postgres(?:ql)?|postgis|pgvector|timescaledb(?:-ha)?|mysql(?:-server)?|mariadb|"
@@ -26,6 +28,11 @@ _SERVER_COMMAND: Final = re.compile(
     r"(?:postgres|mysqld|mariadbd|mongod|redis-server|valkey-server)(?:\s|$)"
 )
 _MAX_COMMAND_LENGTH: Final = 1000
+
+
+def get_program_image(image: str, service_labels: Mapping[str, str]) -> str:
+    """Return the image that identifies a service's program: for a built database, its base."""
+    return BUILT_DATABASE.read(service_labels) or image
 
 
 def is_database(image: str, target: str) -> bool:

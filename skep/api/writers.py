@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from skep.api.databases import is_database, is_database_server
 from skep.api.errors import Conflict
-from skep.api.labels.table.services import SHARED_FOLDERS, VOLUME_USE
+from skep.api.labels.table.services import BUILT_DATABASE, SHARED_FOLDERS, VOLUME_USE
 from skep.api.mount_targets import clean_target, is_system_path
 from skep.api.types.claims import (
     EXCLUSIVE_LABEL,
@@ -35,6 +35,7 @@ from skep.api.types.claims import (
 from skep.api.types.containers import Mount
 
 GUARD_LABELS: Final = (SINGLE_LABEL, EXCLUSIVE_LABEL, PRIVATE_LABEL)
+_DATABASE_LABEL: Final = "internal.skep.built-database"
 _SHARED_TARGETS_LABEL: Final = "internal.skep.shared-targets"
 
 
@@ -157,7 +158,15 @@ def select_writer_labels(task_labels: Mapping[str, str]) -> dict[str, str]:
     labels = {key: task_labels[key] for key in GUARD_LABELS if task_labels.get(key)}
     if targets := SHARED_FOLDERS.find(task_labels):
         labels[_SHARED_TARGETS_LABEL] = ",".join(targets)
+    if base := BUILT_DATABASE.read(task_labels):
+        labels[_DATABASE_LABEL] = base
     return labels
+
+
+def get_writer_image(image: str, labels: Mapping[str, str]) -> str:
+    """Return a writer's image; a built database has the name of its base, and its own digest."""
+    _, separator, digest = image.partition("@")
+    return f"{base}{separator}{digest}" if (base := labels.get(_DATABASE_LABEL)) else image
 
 
 def find_bound_folder(driver_options: Mapping[str, str]) -> str:
@@ -197,7 +206,7 @@ def build_accesses(
             WriteAccess(
                 source=source,
                 location=posixpath.normpath(f"{base}/{mount.subpath}"),
-                is_database=is_database(image, target),
+                is_database=is_database(get_writer_image(image, labels), target),
                 is_shared=mount.is_shared or (is_folder and target in shared_targets),
                 is_single=source in single or source in exclusive,
                 is_exclusive=source in exclusive,
@@ -220,7 +229,7 @@ def check_manual_start(writer: Writer) -> None:
 
 def is_same_program(first: Writer, second: Writer) -> bool:
     """Return whether two writers are both database servers, or run one image with one command."""
-    if first.command == second.command and _get_name(first.image) == _get_name(second.image):
+    if first.command == second.command and _is_same_image(first.image, second.image):
         return True
     return all(is_database_server(writer.image, writer.command) for writer in (first, second))
 
@@ -258,6 +267,12 @@ def _excludes_outsider(
 
 def _is_copy_of(outsider: Writer, task: Writer) -> bool:
     return outsider.command == task.command or is_same_program(outsider, task)
+
+
+def _is_same_image(first: str, second: str) -> bool:
+    """Compare digests too, since each service gives a shared build its own name."""
+    has_same_digest = first.partition("@")[2] == second.partition("@")[2] != ""
+    return has_same_digest or _get_name(first) == _get_name(second)
 
 
 def _get_name(image: str) -> str:

@@ -31,6 +31,7 @@ from manager.orchestrator.core.defaults import DEFAULT_UPDATE, update_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.same_image import runs_same_application
 from manager.scheduler.core.requirements import host_ports
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -39,7 +40,7 @@ from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from manager.state.queries.stacks import has_stack_default, list_services
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.databases import is_database
+from skep.api.databases import get_program_image, is_database
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
@@ -213,7 +214,7 @@ def holds_database(spec: ServiceSpec, mount: DataMount) -> bool:
     """Return whether a mount that all replicas have in common holds a database's files."""
     image = spec.TaskTemplate.ContainerSpec.Image if spec.TaskTemplate.ContainerSpec else ""
     # Replicas with a named volume each keep their databases there.
-    return is_database(image, mount.target) and not any(
+    return is_database(get_program_image(image, spec.Labels), mount.target) and not any(
         other.is_per_slot and other.kind is not DataKind.ANONYMOUS
         for other in list_data_mounts(spec, 1)
     )
@@ -298,7 +299,8 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
         for other in list_services(view, spec.Labels.get(NAMESPACE_LABEL, ""))
         if other.id != service.id
         and other.job is None
-        and get_repository(other.spec) == get_repository(spec)
+        and list_mounts(other.spec.TaskTemplate)
+        and runs_same_application(view, service, other)
         and all(target.id != service.id for target in _list_dependencies(view, other.spec))
         for mount in list_mounts(other.spec.TaskTemplate)
         if mount.Source and "{{" not in mount.Source and _may_share_data(mount)
@@ -315,13 +317,6 @@ def receives_traffic(spec: ServiceSpec) -> bool:
 def has_several_replicas(spec: ServiceSpec) -> bool:
     """Return whether a service is replicated and has more than one replica."""
     return spec.Mode.Replicated is not None and get_replicas(spec) > 1
-
-
-def get_repository(spec: ServiceSpec) -> str:
-    """Return the image without its tag and digest, which change in the course of a deploy."""
-    container = spec.TaskTemplate.ContainerSpec
-    path, _, name = ("" if container is None else container.Image).partition("@")[0].rpartition("/")
-    return f"{path}/{name.partition(':')[0]}"
 
 
 def _list_dependencies(view: View | Transaction, spec: ServiceSpec) -> list[Service]:

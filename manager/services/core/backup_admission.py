@@ -26,7 +26,7 @@ from manager.services.core.backup_settings import (
 from manager.state.queries.mounts import list_mounts
 from manager.trust.core.checks import get_image
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.databases import is_database
+from skep.api.databases import get_program_image, is_database
 from skep.api.labels.backups import (
     COMMAND_LABELS,
     get_mount_backup_labels,
@@ -198,8 +198,7 @@ def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) ->
         settings.copies_live_files
         and (settings.schedule or settings.is_on_deploy)
         and any(
-            mount.is_written and is_database(get_image(mount.spec), mount.target)
-            for mount in mounts
+            mount.is_written and _is_database_path(mount.spec, mount.target) for mount in mounts
         )
         and not _is_beside_commands(mounts[0])
     ):
@@ -207,7 +206,8 @@ def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) ->
     if settings.has_commands and mounts[0].is_job:
         yield f"its backup commands need a running task, but {settings.service_name} is a job"
     rivals = [m for m in mounts if m.priority == mounts[0].priority]
-    if settings.has_commands and len({get_image(mount.spec) for mount in rivals}) > 1:
+    digests = {get_image(mount.spec).rpartition("@")[2] for mount in rivals}
+    if settings.has_commands and len(digests) > 1:
         yield (
             f"its backup commands run in {settings.service_name}: to choose another service, put "
             "them into the labels of that service"
@@ -236,11 +236,13 @@ def _iter_split_sets(spec: ServiceSpec, settings: Mapping[str, BackupSettings]) 
             )
 
 
+def _is_database_path(spec: ServiceSpec, target: str) -> bool:
+    return is_database(get_program_image(get_image(spec), spec.Labels), target)
+
+
 def is_database_of(slot: VolumeConsumer, volume: str) -> bool:
     """Return whether a slot writes to a volume, and its image or the path suggests a database."""
     return any(
-        mount.source == volume
-        and mount.is_written
-        and is_database(get_image(slot.spec), mount.target)
+        mount.source == volume and mount.is_written and _is_database_path(slot.spec, mount.target)
         for mount in slot.mounts
     )

@@ -50,10 +50,8 @@ from manager.orchestrator.claims.core.node_choice import choose_group_node, coun
 from manager.orchestrator.claims.core.placement import find_pin
 from manager.orchestrator.claims.core.writers import build_guard_labels, find_task_conflict
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
-from manager.orchestrator.core.overlap import (
-    get_repository,
-    has_several_replicas,
-)
+from manager.orchestrator.core.overlap import has_several_replicas
+from manager.orchestrator.core.same_image import has_same_image
 from manager.state.core.additions import FIELDS, KINDS
 from manager.state.core.query import View
 from manager.state.core.tables import CLAIMS, slot_key
@@ -303,11 +301,11 @@ def _is_replicated_for_ha(state: State, group: Sequence[VolumeConsumer]) -> bool
     """
     if any(has_several_replicas(u.spec) and any(m.is_per_slot for m in u.mounts) for u in group):
         return True
-    names, repositories = {u.name for u in group}, {get_repository(u.spec) for u in group}
+    names = {u.name for u in group}
     return any(
         other.spec.Name not in names
         and other.job is None
-        and get_repository(other.spec) in repositories
+        and any(has_same_image(other.spec, u.spec) for u in group)
         and any(mount.is_written for mount in list_data_mounts(other.spec, 1))
         for other in list_services(state, group[0].stack)
     )

@@ -43,6 +43,7 @@ from skep.api.writers import (
     WriteConflict,
     Writer,
     build_accesses,
+    get_writer_image,
     is_same_program,
     iter_writable_mounts,
     select_writer_labels,
@@ -239,7 +240,7 @@ def _build_writer(
         name=spec.Name,
         stack=spec.Labels.get(NAMESPACE_LABEL, ""),
         service=spec.Name,
-        image=container.Image,
+        image=get_writer_image(container.Image, labels),
         command=(*container.Command, *container.Args),
         accesses=build_accesses(container.Image, mounts, labels),
     )

@@ -36,6 +36,8 @@ REBALANCING: Final = Topic(
     "moves of tasks", "reference/services.md#moving-tasks-to-empty-and-new-nodes"
 )
 DATA: Final = Topic("stateful services", "reference/stateful.md")
+BUILD_RECORDS: Final = Topic("records of built images", "reference/deploy-from-source.md")
+IMAGE_VOLUMES: Final = Topic("volumes that follow an image", "reference/deploy-from-source.md")
 BUILDS: Final = Topic("builds in a deploy", "reference/deploy-from-source.md")
 
 MAX_DEPENDENCIES_LENGTH: Final = 4096
@@ -358,4 +360,42 @@ BUILT_FROM: Final = Label(
     access=Access.USER,
     is_raw=True,
     help="`skep stack deploy` sets it, and skips the service's build while it matches the source.",
+)
+BUILT_DATABASE: Final = Label(
+    name="skep.built-database",
+    type=text("the name of a database's image, such as postgres"),
+    topic=BUILD_RECORDS,
+    since="0.5.0",
+    access=Access.USER,
+    is_raw=True,
+    help="`skep stack deploy` sets it if the Dockerfile extends a database server. The service "
+    "then counts as that database.",
+)
+BUILT_FILES: Final = Label(
+    name="skep.built-files",
+    type=text("pairs of a path and a digest"),
+    topic=BUILD_RECORDS,
+    since="0.5.0",
+    access=Access.USER,
+    is_raw=True,
+    help="`skep stack deploy` records the built image's files under each volume, and warns if "
+    "they change.",
+)
+VOLUME_FROM_IMAGE: Final = Label(
+    name="skep.from-image",
+    type=text("a service of the stack that mounts the volume"),
+    topic=IMAGE_VOLUMES,
+    since="0.5.0",
+    scopes=(LabelScope.VOLUME,),
+    access=Access.USER,
+    needs=(
+        Prerequisite(
+            "a volume of a stack file, and `skep stack deploy`",
+            lambda _: False,  # always unmet: a deploy consumes the label
+            is_required=False,
+        ),
+    ),
+    is_raw=True,
+    help="Renews the volume with each release: its mounts show the files of this service's "
+    "image, read-only.",
 )

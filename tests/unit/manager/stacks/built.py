@@ -1,0 +1,20 @@
+"""Services with built images, as the client sends them."""
+
+from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.stack_builds import format_built_from
+from tests.stateful.specs import with_container
+from tests.unit.manager.orchestrator.core.world import replicas
+from tests.unit.manager.stacks.harness import service
+
+
+def volume(name, target, labels=None):
+    options = VolumeOptions(Labels=labels or {})
+    return Mount(Type="volume", Source=name, Target=target, VolumeOptions=options)
+
+
+def built(name, digit, *mounts, source=None, labels=None, **options):
+    """Return a service whose digest repeats a digit, and whose image is named after it."""
+    digest = f"sha256:{str(digit) * 64}"
+    labels = {"skep.built-from": format_built_from(source or f"s{digit}", digest), **(labels or {})}
+    spec = service(name, f"shop-{name}:latest@{digest}", replicas(1), labels=labels, **options)
+    return with_container(spec, Mounts=[*mounts])
