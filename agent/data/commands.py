@@ -8,11 +8,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.data.env import DataEnv, StepProgress
-from engine.containers.core.secret_env import mask_values
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_can_exec, prepare_process, publish_exec_event
 from engine.containers.exec_instance import ExecInstance
-from engine.containers.secret_env import read_secret_env
+from engine.containers.secret_env import mask_output, read_secret_values
 from engine.runtime.ports.runtime import MonitorStream
 from skep.api.errors import Internal, SkepError
 from skep.api.frames import Stream
@@ -23,8 +22,8 @@ from skep.api.types.volume_steps import FlushTask, StepDone
 from skep.process.tasks import run_to_completion
 
 HOOK_TIMEOUT_S: Final = 600.0
-_KEPT_BYTES: Final = 256 << 10
-"""More than a secret variable can have, so that the shown end cuts none in half."""
+_KEPT_BYTES: Final = 640 << 10
+"""More than a secret can have, so that the shown end cuts none in half."""
 
 
 class CommandFailed(Internal):
@@ -74,7 +73,7 @@ async def run_in_container(env: ContainersEnv, container_id: str, command: Shell
         try:
             record = env.store.get(container_id)
             check_can_exec(record)
-            secrets = await read_secret_env(env, record)
+            secrets = await read_secret_values(env, record)
             publish_exec_event(env, record, instance, f"exec_start: {' '.join(instance.command)}")
             spec = await prepare_process(env, record, instance, None)
             monitored, stream = await env.monitor.exec(spec)
@@ -100,7 +99,9 @@ async def run_in_container(env: ContainersEnv, container_id: str, command: Shell
     finally:
         await run_to_completion(env.bundles.remove_exec(container_id, instance.id))
     if exit_code != 0:
-        text = mask_values(bytes(output), secrets, is_truncated=exit_code is None)
+        text = await mask_output(
+            env, record, secrets, bytes(output), is_truncated=exit_code is None
+        )
         lines = text.decode(errors="replace").splitlines()
         raise CommandFailed(f"{command.name} {outcome}", select_last_lines(lines))
 

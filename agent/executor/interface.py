@@ -84,11 +84,13 @@ class Executor(Protocol):
         files: Sequence[TaskFileMount],
         secret_env: Mapping[str, str] | None = None,
         secret_env_files: Mapping[str, str] | None = None,
+        secret_files: Sequence[str] = (),
     ) -> str:
         """Create the container with these files; return its id.
 
         secret_env: maps each secret variable to the host file that holds its value.
         secret_env_files: maps each variable from an env-file secret to that file on the host.
+        secret_files: the host files of all secrets.
         """
         ...
 

@@ -92,6 +92,10 @@ class TaskFiles(Protocol):
         """
         ...
 
+    async def remove_previous(self, task_id: str) -> None:
+        """Delete the generation that the last switch has replaced. Errors: Internal."""
+        ...
+
     async def find_pending_generation(self, task_id: str) -> int | None:
         """Return the generation that the task has yet to be notified of, if any.
 

@@ -100,6 +100,9 @@ class Reloader:
     async def _reload(self, number: int, report: ReloadCallback) -> None:
         await self._env.wait_for_secrets(self._task)
         try:
+            # After a revocation, the managers request a reload without new content for this step.
+            async with self._switch_lock:
+                await self._env.files.remove_previous(self._task.ID)
             await self.refresh()
             log.info("task.reloaded", task=task_name(self._task), number=number)
             await report(ReloadStatus(Number=number))

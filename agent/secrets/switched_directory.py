@@ -81,6 +81,12 @@ class SwitchedDirectory:
                 shutil.rmtree(directory)
         self._publish(generation + 1, files_by_path)
 
+    def remove_previous(self) -> None:
+        """Delete the generation that the last switch has replaced."""
+        generation = _read_generation(self._secrets_dir / _CURRENT_LINK)
+        if (directory := self._secrets_dir / _format_generation(generation - 1)).exists():
+            shutil.rmtree(directory)
+
     def find_pending_generation(self) -> int | None:
         """Return the current generation if the task has not been notified of it."""
         generation = _read_generation(self._secrets_dir / _CURRENT_LINK)

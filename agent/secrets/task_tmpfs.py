@@ -59,6 +59,10 @@ class TmpfsTaskFiles:
         """Switch a task's files to new content."""
         await run_in_thread(lambda: self._open_directory(task_id).switch(files))
 
+    async def remove_previous(self, task_id: str) -> None:
+        """Delete the previous generation of a task's files."""
+        await run_in_thread(self._open_directory(task_id).remove_previous)
+
     async def find_pending_generation(self, task_id: str) -> int | None:
         """Return the current generation if the task has not been notified of it."""
         return await run_in_thread(self._open_directory(task_id).find_pending_generation)

@@ -31,7 +31,7 @@ from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.errors import NotFound, SkepError
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.limited_socket import parse_socket
-from skep.api.labels.secret_variables import find_sources
+from skep.api.labels.secret_variables import find_sources, list_sources
 from skep.api.labels.table.privileges import SOCKET_ROLE
 from skep.api.labels.table.services import MAY_EXIT, STOP_DELAY, VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
@@ -153,7 +153,7 @@ class TaskController:
         files = await self._env.build_files(self._task)
         mounts = [*await self._write_files(files), *token_mounts, *await self._open_socket()]
         async with self._env.pin_networks(self._task):
-            await self._env.executor.create(container, mounts, *self._map_env_to_files(files))
+            await self._env.executor.create(container, mounts, *self._locate_secrets(files))
 
     async def start(self) -> None:
         """Start the container, and wait until it is healthy or has exited with code 0.
@@ -366,13 +366,17 @@ class TaskController:
         is_switchable = is_reloadable(self._task.ServiceLabels)
         return await self._env.files.write(self._task.ID, files, is_switchable=is_switchable)
 
-    def _map_env_to_files(self, files: Sequence[TaskFile]) -> tuple[dict[str, str], dict[str, str]]:
-        """Map environment variables to host paths, separately for secrets and for env files."""
+    def _locate_secrets(
+        self, files: Sequence[TaskFile]
+    ) -> tuple[dict[str, str], dict[str, str], list[str]]:
+        """Return the host paths of secret variables, of env-file variables, and of all secrets."""
         task = self._task
         sources = find_sources(task.Spec, task.ServiceLabels)
         is_switchable = is_reloadable(task.ServiceLabels)
+        configs = {source.path for source in list_sources(task.Spec) if source.kind == "config"}
         paths = self._env.files.locate(task.ID, files, is_switchable=is_switchable)
         return (
             {name: paths[source.path] for name, source in sources.items()},
             {name: paths[target] for name, target in find_env_file_targets(task, files).items()},
+            [path for target, path in paths.items() if target not in configs],
         )

@@ -167,6 +167,7 @@ class EngineExecutor:
         files: Sequence[TaskFileMount],
         secret_env: Mapping[str, str] | None = None,
         secret_env_files: Mapping[str, str] | None = None,
+        secret_files: Sequence[str] = (),
     ) -> str:
         """Create the container."""
         if self._env.settings.current.is_rootless:
@@ -184,6 +185,7 @@ class EngineExecutor:
                 file_mounts,
                 secret_env=secret_env,
                 secret_env_files=secret_env_files,
+                secret_files=secret_files,
                 is_task=True,
                 task_stack=container.stack,
                 owner=container.owner,

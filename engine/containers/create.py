@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from typing import Protocol
 
@@ -61,6 +61,7 @@ async def create(
     *,
     secret_env: Mapping[str, str] | None = None,
     secret_env_files: Mapping[str, str] | None = None,
+    secret_files: Sequence[str] = (),
     is_task: bool = False,
     task_stack: str = "",
     shallow_read_only: bool = False,
@@ -72,6 +73,7 @@ async def create(
     `files` maps container paths to host files, which are mounted read-only and hidden from inspect.
     `secret_env` maps secret environment variables to the host files that hold their values, and
     `secret_env_files` maps additional variables to the env files that define them.
+    `secret_files` are the host files whose contents are masked in the output of health checks.
     If `platform` is not set, an image that does not match the host's platform causes a warning.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
@@ -124,6 +126,7 @@ async def create(
             mounts=add_hidden_file_mounts(record.mounts, files or {}),
             secret_env=dict(secret_env or {}),
             secret_env_files=dict(secret_env_files or {}),
+            secret_files=[*secret_files],
         )
         await _create_resources(env, record, rollback)
         if admission is not UNRESTRICTED:

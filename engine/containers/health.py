@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
+from collections.abc import Awaitable, Callable
+from functools import partial
 
 import structlog
 from msgspec.structs import replace
@@ -23,13 +25,12 @@ from engine.containers.core.health import (
     timeout_message,
     truncate_output,
 )
-from engine.containers.core.secret_env import mask_values
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_create import prepare_process, publish_exec_event
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.record import ContainerRecord
-from engine.containers.secret_env import read_secret_env
+from engine.containers.secret_env import mask_output, read_secret_values
 from engine.runtime.core.runtime_errors import RuntimeFailed, find_host_fault
 from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.behavior_changes.v0_4 import EARLY_PROBES
@@ -183,10 +184,10 @@ async def _run_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe) 
     publish_exec_event(env, record, instance, f"exec_create: {command}")
     publish_exec_event(env, record, instance, f"exec_start: {command}")
     try:
-        secret_env = await read_secret_env(env, record)
+        mask = partial(mask_output, env, record, await read_secret_values(env, record))
         spec = await prepare_process(env, record, instance, None)
         monitored, stream = await env.monitor.exec(spec)
-        exit_code, output = await _wait_for_probe(env, monitored, stream, probe, secret_env)
+        exit_code, output = await _wait_for_probe(env, monitored, stream, probe, mask)
         publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
     except (SkepError, OSError) as error:
         if fault := _find_node_fault(error):
@@ -217,7 +218,7 @@ async def _wait_for_probe(
     monitored: MonitoredProcess,
     stream: MonitorStream | None,
     probe: Probe,
-    secret_env: list[str],
+    mask: Callable[..., Awaitable[bytes]],
 ) -> tuple[int, str]:
     """Return a probe's exit code and its output with secrets masked; kill it on timeout."""
     output = bytearray()
@@ -229,15 +230,11 @@ async def _wait_for_probe(
             # The probe has ended, and only the daemon is late.
             await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
         if collector.done():
-            masked = mask_values(
-                bytes(output), secret_env, is_truncated=len(output) == _MAX_OUTPUT_BYTES
-            )
+            masked = await mask(bytes(output), is_truncated=len(output) == _MAX_OUTPUT_BYTES)
             return collector.result(), truncate_output(masked)
         env.runtime.kill_process_group(monitored.pid)
         await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
-        return NO_EXIT_CODE, timeout_message(
-            probe, mask_values(bytes(output), secret_env, is_truncated=True)
-        )
+        return NO_EXIT_CODE, timeout_message(probe, await mask(bytes(output), is_truncated=True))
     finally:
         if not collector.done():
             env.runtime.kill_process_group(monitored.pid)

@@ -21,6 +21,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     triggered by the restart policy. `health` is None without a health check, and is written to disk
     when its status changes. `secret_env` maps each secret environment variable to the host file
     that holds its value. `secret_env_files` maps each variable from an env-file secret to its file.
+    `secret_files` are the host files of all its secrets, which are masked in stored output.
 
     `owner` is the container's stack. It is None in records written before the field was added.
     `is_confined` limits the container to the networks that its access scope may use, which is
@@ -57,6 +58,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     health: HealthState | None = None
     secret_env: dict[str, str] = field(default_factory=dict)
     secret_env_files: dict[str, str] = field(default_factory=dict)
+    secret_files: list[str] = field(default_factory=list)
     owner: str | None = None
     is_confined: bool = False
     requested_network_mode: str = ""

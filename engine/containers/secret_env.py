@@ -1,4 +1,4 @@
-"""Read the environment variables that a container gets from secrets; only its processes see them.
+"""Read a container's secrets: for the variables of its processes, and to mask their output.
 
 The record stores only the paths of the in-memory files that hold the values. Each start, exec and
 health check reads these files again, so a restarted daemon needs no other state.
@@ -6,10 +6,14 @@ health check reads these files again, so a restarted daemon needs no other state
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
+
+from engine.containers.core.secret_env import mask_values
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from skep.api.env_files import parse_env_secret
-from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError
 from skep.api.labels.secret_variables import to_variable_value
 
 
@@ -44,6 +48,34 @@ async def read_secret_env(env: ContainersEnv, record: ContainerRecord) -> list[s
         ),
         *(_format_variable(name, contents[path]) for name, path in record.secret_env.items()),
     ]
+
+
+async def read_secret_values(env: ContainersEnv, record: ContainerRecord) -> set[bytes]:
+    """Return the values of a container's secret variables and files.
+
+    Errors:  as `read_secret_env`.
+    """
+    values = {item.partition("=")[2].encode() for item in await read_secret_env(env, record)}
+    if record.secret_files:
+        with suppress(NotFound):  # the task has ended
+            values.update(await env.files.read_files(record.secret_files))
+    return values
+
+
+async def mask_output(
+    env: ContainersEnv,
+    record: ContainerRecord,
+    secrets: set[bytes],
+    output: bytes,
+    *,
+    is_truncated: bool,
+) -> bytes:
+    """Mask a command's output. `secrets` are the container's values at the command's start."""
+    if not output or not secrets:
+        return output
+    with suppress(SkepError):  # a reload may have switched the files while the command ran
+        secrets = secrets | await read_secret_values(env, record)
+    return await asyncio.to_thread(mask_values, output, secrets, is_truncated=is_truncated)
 
 
 def _format_variable(name: str, content: bytes) -> str:

@@ -103,6 +103,7 @@ class FakeExecutor:
         files: Sequence[TaskFileMount],
         secret_env: Mapping[str, str] | None = None,
         secret_env_files: Mapping[str, str] | None = None,
+        secret_files: Sequence[str] = (),
     ) -> str:
         """Create a fake container."""
         self.containers[container.name] = FakeContainer(

@@ -37,6 +37,9 @@ class FakeTaskFiles:
             self._generations[task_id] += 1
             self.placed[task_id] = [*files]
 
+    async def remove_previous(self, task_id: str) -> None:
+        """Do nothing: only the current generation is kept."""
+
     async def find_pending_generation(self, task_id: str) -> int | None:
         """Return the current generation, unless it was marked."""
         generation = self._generations[task_id]

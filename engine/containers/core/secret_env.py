@@ -1,21 +1,24 @@
-"""Keep secret environment variables out of health check results and `docker top`."""
+"""Keep secrets out of the output of health checks, hooks and `docker top`."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 
 from engine.core.process_table import ProcessTable
 from skep.api.errors import Forbidden
+from skep.api.secret_parts import list_secret_parts
 
 _MASK = b"[secret]"
 
 
-def mask_values(output: bytes, variables: Iterable[str], *, is_truncated: bool) -> bytes:
-    """Replace the values of variables (`NAME=VALUE`) in a command's output.
+def mask_values(output: bytes, secrets: Collection[bytes], *, is_truncated: bool) -> bytes:
+    """Replace secrets, and the values inside them, in a command's output.
 
     is_truncated: the output was truncated, possibly in the middle of a value.
     """
-    values = {variable.partition("=")[2].strip().encode() for variable in variables} - {b""}
+    values = {secret.strip() for secret in secrets} - {b""}
+    for secret in secrets:
+        values.update(map(str.encode, list_secret_parts(secret.decode("utf-8-sig", "replace"))))
     hidden = bytearray(len(output))
     for value in values:
         start = output.find(value)

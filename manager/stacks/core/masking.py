@@ -5,10 +5,11 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from typing import Final
 from urllib.parse import quote
 
+from skep.api.secret_parts import list_secret_parts
 from skep.process.printable import escape_control_characters
 
 MASK: Final = "***"
@@ -16,14 +17,9 @@ MAX_LINES: Final = 20
 MAX_LINE_LENGTH: Final = 400
 MAX_TEXT_LENGTH: Final = 4000
 
-_MIN_PART_LENGTH: Final = 4
 _MAX_SECRET_BYTES: Final = 64 << 10
 _MAX_SECRET_PARTS: Final = 2000
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
-# The values in a secret that is a `.env`, YAML or JSON file, and the password in a URL.
-_VALUE: Final = re.compile(
-    r"""[=:](?=\s{0,8}(?:"((?:[^"\\]|\\.){1,400})"|'([^']{1,400})'|([^\s"',;@&]{1,400})))"""
-)
 # Managers do not keep a task's identity tokens, so mask anything that looks like a JWT.
 _TOKEN: Final = re.compile(r"eyJ[\w-]{8,}\.[\w.-]*")
 
@@ -39,7 +35,7 @@ def list_secret_texts(values: Iterable[bytes]) -> set[str]:
     texts = set()
     for value in values:
         text = _decode(value).strip()
-        parts = {part for part in _iter_parts(text) if len(part) >= _MIN_PART_LENGTH}
+        parts = list_secret_parts(text)
         texts |= {base64.b64encode(data).decode().rstrip("=") for data in (value, value.strip())}
         texts.add(value.hex())
         for part in (text, *parts):
@@ -59,15 +55,6 @@ def summarize_output(output: bytes, secret_texts: Collection[str]) -> str:
     while sum(map(len, masked)) > MAX_TEXT_LENGTH:
         del masked[0]
     return "\n".join(masked)
-
-
-def _iter_parts(text: str) -> Iterator[str]:
-    for line in text.splitlines():
-        yield line.strip()
-        yield line.partition("=")[2].strip()
-        for match in _VALUE.finditer(line):
-            value = match[1] or match[2] or match[3]
-            yield from (value, re.sub(r"\\(.)", r"\1", value), *value.split("\\n"))
 
 
 def _mask(line: str, secret_texts: Iterable[str]) -> str:

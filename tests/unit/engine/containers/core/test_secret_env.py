@@ -26,16 +26,31 @@ from skep.api.errors import Forbidden
 def test_whole_overlapping_and_cut_values_are_masked(
     output: bytes, is_truncated: bool, expected: bytes
 ) -> None:
-    variables = ["A=hunter2", "B=2345", "C=x\ny\n", "EMPTY="]
+    secrets = [b"hunter2", b"2345", b"x\ny\n", b""]
 
-    assert mask_values(output, variables, is_truncated=is_truncated) == expected
+    assert mask_values(output, secrets, is_truncated=is_truncated) == expected
 
 
 @given(st.text("ab", min_size=1, max_size=4), st.text("ab ", max_size=20), st.booleans())
 def test_masked_output_never_has_the_value(value: str, output: str, is_truncated: bool) -> None:
     assert value.encode() not in mask_values(
-        output.encode(), [f"A={value}"], is_truncated=is_truncated
+        output.encode(), [value.encode()], is_truncated=is_truncated
     )
+
+
+@pytest.mark.parametrize(
+    "secret",
+    [
+        b"\xef\xbb\xbfhunter2\r\n",
+        b"postgres://shop:hunter2@db/shop",
+        b"db:5432:*:shop:hunter2\n",
+        b'{"password": "hunter2"}',
+        b"[client]\npassword = hunter2\n",
+        b"\xff\x00\nhunter2\n",
+    ],
+)
+def test_value_inside_a_secret_file_is_masked(secret: bytes) -> None:
+    assert mask_values(b"bad: hunter2", [secret], is_truncated=False) == b"bad: [secret]"
 
 
 def test_process_table_with_an_environment_is_refused() -> None:
