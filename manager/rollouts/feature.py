@@ -32,7 +32,7 @@ def _start_term(term: Term, env: FeatureEnv) -> None:
     reports, connections = term.get(GatewayReports), term.get(ConnectionReports)
     results, metrics = CheckResultCache(), env.metrics_provider
     collector = term.add(RolloutCollector(reports, connections, results))
-    steps = RolloutLoop(store, clock, now_ns, reports)
+    steps = RolloutLoop(store, clock, now_ns, reports, connections)
     connection_analysis = ConnectionAnalysisLoop(store, clock, now_ns, connections, results)
     term.add_loop("rollouts", partial(run_on_demand, store, ROLLOUTS, _is_active, steps.run))
     term.add_loop("request analysis", RequestAnalysisLoop(store, clock, reports).run)

@@ -15,6 +15,8 @@ from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.loop import is_equivalent_for_tasks
+from manager.rollouts.analysis.core.connections import ConnectionReports
+from manager.rollouts.analysis.core.outcomes import combine_verdicts
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.failures import find_failed_tasks
@@ -53,11 +55,13 @@ class RolloutLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         reports: GatewayReports,
+        connections: ConnectionReports,
     ) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
         self._reports = reports
+        self._connections = connections
         self._active_service_ids: dict[str, None] = {}
         self._queue = DelayQueue()
 
@@ -115,7 +119,12 @@ class RolloutLoop:
         if rollout is None or rollout.is_finished or service_id not in view.services:
             return NEVER
         now_ns, started_s = self._now_ns(), self._clock.now_s()
-        request_verdict = self._reports.evaluate_step(view, rollout, now_ns)
+        request_verdict = combine_verdicts(
+            [
+                self._connections.evaluate_step(rollout),
+                self._reports.evaluate_step(view, rollout, now_ns),
+            ]
+        )
         # A step of no duration begins and ends in one call.
         may_end = rollout.steps[rollout.step].hold_ns == 0 or has_step_elapsed(rollout, now_ns)
         blocker = find_blocker(view, rollout, now_ns) if may_end else ""

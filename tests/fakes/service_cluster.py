@@ -190,7 +190,7 @@ class ServiceCluster:
             ConstraintEnforcerLoop(store, clock).run,
             OrphanLoop(store, clock, store.now_ns).run,
             CronJobLoop(store, clock, store.now_ns).run,
-            RolloutLoop(store, clock, store.now_ns, self.reports).run,
+            RolloutLoop(store, clock, store.now_ns, self.reports, self.sessions.connections).run,
             RequestAnalysisLoop(store, clock, self.reports).run,
             ConnectionAnalysisLoop(
                 store, clock, store.now_ns, self.sessions.connections, self.board

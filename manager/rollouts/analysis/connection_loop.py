@@ -22,6 +22,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.rollout import Analysis, Rollout
+from manager.state.queries.rollouts import has_undecided_connections
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.process.clock import Clock
@@ -75,8 +76,12 @@ class ConnectionAnalysisLoop:
             if since_ns_by_service.get(service_id) != window.since_ns:
                 del self._windows[service_id]
                 self._reports.verdicts.pop(service_id, None)
+                self._reports.undecided.pop(service_id, None)
         for service_id, since_ns in since_ns_by_service.items():
-            self._windows.setdefault(service_id, ConnectionWindow(since_ns))
+            is_undecided = has_undecided_connections(view.rollouts.require(service_id))
+            self._windows.setdefault(
+                service_id, ConnectionWindow(since_ns, is_undecided=is_undecided)
+            )
 
     def on_event(self, event: StoreEvent) -> None:
         """Resync after any change to a rollout."""
@@ -111,6 +116,7 @@ class ConnectionAnalysisLoop:
         verdict = window.evaluate(rollout.analysis, self._reports, task_groups, now_ns)
         self._check_results.record(rollout, window.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
+        self._reports.undecided[service_id] = window.is_undecided
         if verdict.failure:
             log.warning("rollout.connections_failed", service_id=service_id, why=verdict.failure)
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))

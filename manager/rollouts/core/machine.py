@@ -51,7 +51,7 @@ class TaskCounts(Struct, frozen=True, kw_only=True):
 
     For a global service, both numbers count nodes.
     failure: describes the first failed canary task; "" for none.
-    requests: the verdict on the HTTP requests of the step. It is pending until the step ends.
+    requests: the verdict on the step's requests and connections. It counts when the step ends.
     blocker: describes a failing service of the same release, for which the step's end waits.
     """
 
@@ -194,10 +194,19 @@ def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     if rollout.state is RolloutState.PAUSED:
         return _apply_analysis_while_paused(rollout, verdict, now_ns)
     if now_ns < _step_end_ns(rollout) or verdict.is_pending:
-        return rollout
+        return _wait_for_recovery(rollout, verdict.tolerated, now_ns)
     if verdict.inconclusive and (verdict.is_smoke_test_inconclusive or not _is_at_gate(rollout)):
         return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=verdict.inconclusive)
     return replace(rollout, checked_ns=now_ns)
+
+
+def _wait_for_recovery(rollout: Rollout, checks: tuple[str, ...], now_ns: int) -> Rollout:
+    """Hold an elapsed step for checks with a tolerated failure, even if they passed at its end."""
+    end_ns = _step_end_ns(rollout)
+    if not checks or now_ns < end_ns:
+        return rollout
+    reason = rollout.reason or f"waits for {' and '.join(checks)} to pass"
+    return replace(rollout, checked_ns=min(rollout.checked_ns, end_ns - 1), reason=reason)
 
 
 def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
@@ -286,7 +295,7 @@ def _extend_step(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rol
 def _wait_for_requests(
     rollout: Rollout, verdict: Verdict, now_ns: int
 ) -> tuple[Rollout, int] | None:
-    """Extend a step until the canary has served enough HTTP requests; return None if it may end."""
+    """Extend a step until the canary has had enough traffic to judge it; None if it may end."""
     if verdict.failure:
         return _fail(rollout, verdict.failure, now_ns), 0
     if verdict.is_pending:

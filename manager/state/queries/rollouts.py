@@ -30,6 +30,9 @@ NO_REPLICAS: Final = "the service has no replicas"
 WAITING_FOR_REQUESTS: Final = "waits until this step has had"
 WAITING_FOR_RELEASE: Final = "is held back by"
 TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
+UNDECIDED_CONNECTIONS: Final = (
+    "enough connections to decide on max-failed-connections: so far, too many fail"
+)
 NO_NODES: Final = "waits for nodes: too few are available for this step"
 SMOKE_TEST: Final = "waits for the smoke test"
 
@@ -170,6 +173,11 @@ def has_too_few_requests(rollout: Rollout) -> bool:
         rollout.state is RolloutState.PAUSED
         and RolloutReason.TOO_FEW_REQUESTS in rollout.wait_reasons
     )
+
+
+def has_undecided_connections(rollout: Rollout) -> bool:
+    """Return whether a rollout waits or is paused because too many of its few connections fail."""
+    return RolloutReason.UNDECIDED_CONNECTIONS in rollout.wait_reasons
 
 
 def format_pause_reason(rollout: Rollout, note: str) -> str:

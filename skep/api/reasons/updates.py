@@ -28,6 +28,7 @@ class RolloutReason(StrEnum):
     WAITING_FOR_REQUESTS = auto()
     WAITING_FOR_RELEASE = auto()
     TOO_FEW_REQUESTS = auto()
+    UNDECIDED_CONNECTIONS = auto()
 
 
 class DeployReason(StrEnum):
@@ -52,6 +53,7 @@ parse_rollout_reason: Final = create_parser(
         RolloutReason.WAITING_FOR_REQUESTS: r"\Awaits until this step has had",
         RolloutReason.WAITING_FOR_RELEASE: r"\Ais held back by",
         RolloutReason.TOO_FEW_REQUESTS: r"\Athe deadline passed before this step had",
+        RolloutReason.UNDECIDED_CONNECTIONS: r"\A[a-z ]+ had enough connections to decide on ",
     }
 )
 parse_deploy_reason: Final = create_parser({DeployReason.ABORTED: r"\Aaborted by "})

@@ -38,7 +38,7 @@ class RolloutSide(Struct, frozen=True, kw_only=True):
 
 
 class RolloutCheck(Struct, frozen=True, kw_only=True):
-    """The latest result of a check: `pending`, `passing` or `failing`, with its metrics."""
+    """The latest result of a check: `pending`, `passing`, `undecided` or `failing`."""
 
     Name: str
     State: str

@@ -30,9 +30,9 @@ _ZERO_COUNT: Final = RequestCount()
 _MIN_ERRORS: Final = 5
 _ERROR_MARGIN: Final = 0.001
 # With sticky sessions, all errors that one user causes are counted against the same version.
-_STICKY_ERROR_MARGIN: Final = 0.05
+STICKY_ERROR_MARGIN: Final = 0.05
 _STICKY_MAX_GAIN: Final = 1.0
-_BASELINE_ERROR_MARGIN: Final = 0.1
+BASELINE_ERROR_MARGIN: Final = 0.1
 _Z_SCORE: Final = 3.0
 
 _QUANTILES: Final = (0.5, 0.95)
@@ -51,7 +51,7 @@ class ErrorComparison:
     """
 
     def __init__(self, *, is_sticky: bool) -> None:
-        self._margin = _STICKY_ERROR_MARGIN if is_sticky else _ERROR_MARGIN
+        self._margin = STICKY_ERROR_MARGIN if is_sticky else _ERROR_MARGIN
         self._paired_test = EValue(_STICKY_MAX_GAIN if is_sticky else inf)
         self._baseline_test = EValue()
         self._canary = self._stable = self._baseline = _ZERO_COUNT
@@ -64,7 +64,7 @@ class ErrorComparison:
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
         """Add a batch that has both canary and stable requests."""
-        canary, stable = _count_abandoned_as_errors(canary), _count_abandoned_as_errors(stable)
+        canary, stable = count_abandoned_as_errors(canary), count_abandoned_as_errors(stable)
         errors = canary.errors + stable.errors + self._margin * stable.requests
         self._paired_test.add(
             canary.errors, errors, canary.requests / (canary.requests + stable.requests)
@@ -75,7 +75,7 @@ class ErrorComparison:
 
     def add_canary_only(self, canary: RequestCount, baseline: RequestCount) -> None:
         """Add a batch without stable requests. `baseline` counts all earlier stable requests."""
-        canary, baseline = _count_abandoned_as_errors(canary), _count_abandoned_as_errors(baseline)
+        canary, baseline = count_abandoned_as_errors(canary), count_abandoned_as_errors(baseline)
         if not canary.requests:
             return
         self._baseline_test.add(canary.errors, canary.requests, _compute_max_error_ratio(baseline))
@@ -103,7 +103,8 @@ class ErrorComparison:
         )
 
 
-def _count_abandoned_as_errors(count: RequestCount) -> RequestCount:
+def count_abandoned_as_errors(count: RequestCount) -> RequestCount:
+    """Return a count in which each abandoned request is a failed request."""
     return RequestCount(count.requests + count.abandoned, count.errors + count.abandoned)
 
 
@@ -118,7 +119,7 @@ def _compute_max_error_ratio(baseline: RequestCount) -> float:
     # The upper bound of the Wilson score interval.
     half_width = sqrt(z2_over_n * (ratio * (1 - ratio) + z2_over_n / 4))
     upper = (ratio + z2_over_n / 2 + half_width) / (1 + z2_over_n)
-    return min(upper + _BASELINE_ERROR_MARGIN, (1 + ratio) / 2)
+    return min(upper + BASELINE_ERROR_MARGIN, (1 + ratio) / 2)
 
 
 class LatencyComparison:
@@ -146,7 +147,7 @@ class LatencyComparison:
         # Thresholds come from earlier batches: the test is valid only if they are fixed in advance.
         for quantile, test in self._paired_tests.items() if self._stable.requests else ():
             limit_ms = quantile_bound_ms(self._stable, quantile)
-            slow = count_slower(canary, _slow_threshold_ms(limit_ms))
+            slow = count_slower(canary, compute_slow_threshold_ms(limit_ms))
             stable_slow = count_slower(stable, limit_ms) + _SLOW_MARGIN * stable_responses
             test.add(slow, slow + stable_slow, responses / (responses + stable_responses))
         self._canary += canary
@@ -155,7 +156,7 @@ class LatencyComparison:
     def add_canary_only(self, canary: RequestCount, baseline: RequestCount) -> None:
         """Add a batch without stable requests. The test fails only if most responses are slow."""
         if count_responses(baseline) >= _MIN_BASELINE_RESPONSES:
-            limit_ms = _slow_threshold_ms(quantile_bound_ms(baseline, _QUANTILES[-1]))
+            limit_ms = compute_slow_threshold_ms(quantile_bound_ms(baseline, _QUANTILES[-1]))
             self._baseline_test.add(count_slower(canary, limit_ms), count_responses(canary), 0.5)
             self._canary += canary
             self._stable = baseline
@@ -182,7 +183,8 @@ class LatencyComparison:
         )
 
 
-def _slow_threshold_ms(latency_ms: int) -> int:
+def compute_slow_threshold_ms(latency_ms: int) -> int:
+    """Return the latency above which a response is much slower than `latency_ms`."""
     return max(_SLOW_FACTOR * latency_ms, latency_ms + _SLOW_EXTRA_MS)
 
 

@@ -11,9 +11,11 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
+from manager.rollouts.analysis.core.doubts import is_far_above
 from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.core.machine import Verdict
-from manager.state.objects.rollout import Analysis, ConnectionLimit
+from manager.state.objects.rollout import Analysis, ConnectionLimit, Rollout
+from manager.state.queries.rollouts import UNDECIDED_CONNECTIONS, has_undecided_connections
 from skep.api.types.connections import ConnectionCount, ConnectionCounts
 
 CONNECTIONS_CHECK: Final = "max-failed-connections"
@@ -39,6 +41,7 @@ class ConnectionReports:
 
     services:  the ids of the services whose connections are counted.
     verdicts:  the latest verdict for each rollout, by service id.
+    undecided: whether each rollout's connections look bad but are too few, by service id.
     totals:    the connection totals of each rollout, by service id and canary revision.
     on_report: called with a node's id, its counts, and its previous counts.
     get_period_s: returns the time between a node's reports.
@@ -51,6 +54,7 @@ class ConnectionReports:
         self.nodes: dict[str, ConnectionCounts] = {}
         self.nodes_without_counts: set[str] = set()
         self.verdicts: dict[str, Verdict] = {}
+        self.undecided: dict[str, bool] = {}
         self.totals: dict[tuple[str, int], ConnectionTotals] = {}
 
     def record(self, node_id: str, counts: ConnectionCounts | None) -> None:
@@ -65,6 +69,13 @@ class ConnectionReports:
             self.nodes_without_counts.discard(node_id)
             self.on_report(node_id, counts, self.nodes.get(node_id, counts))
             self.nodes[node_id] = counts
+
+    def evaluate_step(self, rollout: Rollout) -> Verdict:
+        """Return whether the connections let a step end. A new leader keeps an earlier doubt."""
+        is_checked = rollout.analysis is not None and rollout.analysis.connections is not None
+        if is_checked and self.undecided.get(rollout.id, has_undecided_connections(rollout)):
+            return Verdict(inconclusive=UNDECIDED_CONNECTIONS)
+        return _PASSED
 
     def get_counts(self, tasks: Collection[str]) -> dict[CountKey, ConnectionCount]:
         """Return the counts for these tasks."""
@@ -127,9 +138,12 @@ class ConnectionWindow:
     connections. Only the current and the previous window are evaluated. The reported counts are
     cumulative, so those in a node's first report, and those of tasks that are still warming up,
     only serve as the baseline from which increases are measured.
+
+    is_undecided: far too many connections fail. It stays set until there are enough to judge.
     """
 
-    def __init__(self, since_ns: int) -> None:
+    def __init__(self, since_ns: int, *, is_undecided: bool = False) -> None:
+        self.is_undecided = is_undecided
         self.since_ns = since_ns
         self._window_start_ns = since_ns
         self._nodes: set[str] = set()
@@ -165,6 +179,10 @@ class ConnectionWindow:
         self._recent = total = _sum_counts(recent.values())
         if total.begun >= limit.min_connections and _exceeds_limit(limit, total):
             return Verdict(failure=_describe_failure(limit, total, recent))
+        self.is_undecided = total.begun < limit.min_connections and (
+            self.is_undecided
+            or is_far_above(total.failed, total.begun, limit.max_percent / _PERCENT)
+        )
         window = _sum_counts(_compute_increase(open_port_counts, self._baseline).values())
         if (
             window.begun >= limit.min_connections
@@ -183,9 +201,11 @@ class ConnectionWindow:
         """Return the state and the counts of the last evaluation."""
         count = self._recent
         state = CheckState.FAILING if _exceeds_limit(limit, count) else CheckState.PASSING
+        if count.begun < limit.min_connections:
+            state = CheckState.UNDECIDED if self.is_undecided else CheckState.PENDING
         return CheckResult(
             name=CONNECTIONS_CHECK,
-            state=state if count.begun >= limit.min_connections else CheckState.PENDING,
+            state=state,
             message=(
                 f"{count.failed} of {count.begun} recent connections to the new tasks failed: "
                 f"at most {limit.max_percent:g} % of {limit.min_connections} or more may"

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from manager.rollouts.analysis.core.comparison import to_check_state, to_evidence_values
+from manager.rollouts.analysis.core.doubts import is_far_above
 from manager.rollouts.analysis.core.evidence import EValue
 from manager.rollouts.analysis.core.histogram import count_responses, count_slower
 from manager.rollouts.analysis.core.results import CheckResult
@@ -74,6 +75,11 @@ class RequestLimit:
         """Whether the limit is exceeded."""
         is_significant = self._evidence.is_conclusive and self._bad_requests >= _MIN_BAD_REQUESTS
         return is_significant or self._is_exceeded_at_step_end
+
+    @property
+    def is_far_exceeded(self) -> bool:
+        """Whether the step's ratio is far above the limit, however few the requests are."""
+        return is_far_above(self._bad_requests, self.requests, self.percent / _PERCENT)
 
     def add(self, batch: RequestCount) -> None:
         """Add a batch of canary requests."""

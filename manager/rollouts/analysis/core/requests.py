@@ -16,7 +16,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from manager.rollouts.analysis.core import doubts
 from manager.rollouts.analysis.core.comparison import ErrorComparison, LatencyComparison
 from manager.rollouts.analysis.core.histogram import compute_increase, count_responses
 from manager.rollouts.analysis.core.limits import RequestLimit, build_limits, read_criteria
@@ -151,6 +153,7 @@ class RequestAnalyzer:
                 limit.add(canary)
         self._compare_responses(node_id, batch, now_ns)
         if is_warmed_up:
+            self._warm_counts.add(batch)
             self._compare_latency(batch, now_ns)
 
     def describe_failure(self) -> str:
@@ -168,11 +171,26 @@ class RequestAnalyzer:
             self._errors.add_canary_only(unpaired.canary, self.counter.total.stable)
         for limit in self._limits:
             limit.end_step()
+        if undecided := self._find_undecided_checks():
+            # The text is stored, so it must not change with each request.
+            names, signs = " and ".join(undecided), " and ".join(dict.fromkeys(undecided.values()))
+            return Verdict(
+                inconclusive=f"enough requests to decide on {names}: so far, the new tasks {signs}"
+            )
         return Verdict(failure=self.describe_failure())
 
     def results(self) -> list[CheckResult]:
         """Return the state and the metrics of each check, including `min-requests`."""
-        results = [check.result() for check in self._iter_checks()]
+        by_name = {(result := check.result()).name: result for check in self._iter_checks()}
+        for name, sign in self._find_undecided_checks().items():
+            result = by_name.get(name) or CheckResult(name=name, state=CheckState.PENDING)
+            message = (
+                f"so far, the new tasks {sign}"
+                if result.state is CheckState.PENDING
+                else result.message
+            )
+            by_name[name] = replace(result, state=CheckState.UNDECIDED, message=message)
+        results = [*by_name.values()]
         if minimum := self._get_min_requests():
             count = self._count_requests()
             results.append(
@@ -185,6 +203,34 @@ class RequestAnalyzer:
             )
         return results
 
+    def _find_undecided_checks(self) -> dict[str, str]:
+        """Return the symptom of each check that looks bad in this step; none after a failure."""
+        if self._list_failing_checks():
+            return {}
+        step, compared = self.counter.periods[current_period(self.rollout)], self._criteria.compared
+        is_baseline = self._is_canary_only(step) or not (
+            step.stable.requests or step.stable.abandoned
+        )
+        stable = self.counter.total.stable if is_baseline else step.stable
+        mode = {"is_sticky": is_sticky(self._labels), "is_baseline": is_baseline}
+        signs = {}
+        if ERRORS in compared and doubts.has_more_errors(step.canary, stable, **mode):
+            signs[ERRORS] = "fail more often"
+        if LATENCY in compared and self._is_slower(step, is_baseline=is_baseline):
+            signs[LATENCY] = "are much slower"
+        if STATUSES in compared and doubts.has_worse_statuses(step.canary, stable, **mode):
+            signs[STATUSES] = "redirect or refuse more often"
+        return signs | {
+            limit.name: "exceed the limit" for limit in self._limits if limit.is_far_exceeded
+        }
+
+    def _is_slower(self, step: RolloutRequestCounts, *, is_baseline: bool) -> bool:
+        """Compare the step's latencies. A slow warm-up counts until later responses replace it."""
+        warm, total = self._warm_counts, self.counter.total
+        canary = _select_sample(warm.canary, step.canary)
+        stable = total.stable if is_baseline else _select_sample(warm.stable, total.stable)
+        return doubts.is_slower(canary, stable, is_baseline=is_baseline)
+
     def _reset_comparisons(self) -> None:
         self._errors = ErrorComparison(is_sticky=is_sticky(self._labels))
         self._statuses = StatusComparison(is_sticky=is_sticky(self._labels))
@@ -195,6 +241,7 @@ class RequestAnalyzer:
         # Each node's counts accumulate here until they include both canary and stable requests.
         self._unpaired_batches: dict[str, RolloutRequestCounts] = {}
         self._latency_batch = RolloutRequestCounts()
+        self._warm_counts = RolloutRequestCounts()
         self._latency_due_ns = 0
         self._first_request_ns = None
 
@@ -267,3 +314,7 @@ class RequestAnalyzer:
         )
         requests = step_counts.canary.requests + matched_requests
         return min([requests, *(limit.requests for limit in self._limits)])
+
+
+def _select_sample(preferred: RequestCount, fallback: RequestCount) -> RequestCount:
+    return preferred if count_responses(preferred) >= doubts.MIN_RESPONSES else fallback

@@ -14,10 +14,14 @@ from skep.process.printable import sanitize_line
 
 
 class CheckState(StrEnum):
-    """The state of a check. A pending check has too little data, or has not run yet."""
+    """The state of a check. A pending check has too little data, or has not run yet.
+
+    An undecided check has bad results, but too few to fail. It holds the step.
+    """
 
     PENDING = "pending"
     PASSING = "passing"
+    UNDECIDED = "undecided"
     FAILING = "failing"
 
 

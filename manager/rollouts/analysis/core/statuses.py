@@ -18,7 +18,7 @@ from skep.api.labels.table.rollout_requests import STATUSES
 from skep.api.types.gateway import RequestCount, StatusClass
 from skep.process.times import SECOND_NS
 
-_MARGINS: Final = {
+MARGINS: Final = {
     StatusClass.REDIRECT: 0.05,
     StatusClass.DENIED: 0.01,
     StatusClass.NOT_FOUND: 0.02,
@@ -37,7 +37,7 @@ _THRESHOLD: Final = 10_000.0
 """Limits the combined false positive rate of the four tests to 0.04 %."""
 _MIN_HITS: Final = 10
 # Sticky sessions need a wider margin: all errors of a misbehaving client hit the same version.
-_STICKY_MARGIN: Final = 0.2
+STICKY_MARGIN: Final = 0.2
 _STICKY_MAX_GAIN: Final = 1.0
 _MIN_BASELINE_RESPONSES: Final = 20
 _MIN_OUTAGE_NS: Final = 3 * SECOND_NS
@@ -52,7 +52,7 @@ class StatusComparison:
     def __init__(self, *, is_sticky: bool) -> None:
         self._is_sticky = is_sticky
         max_gain = _STICKY_MAX_GAIN if is_sticky else inf
-        self._tests = {kind: EValue(max_gain, _THRESHOLD) for kind in _MARGINS}
+        self._tests = {kind: EValue(max_gain, _THRESHOLD) for kind in MARGINS}
         self._canary = self._stable = RequestCount()
         self._canary_only_since_ns: int | None = None
         self._is_outage = False
@@ -73,7 +73,7 @@ class StatusComparison:
         if not responses or not stable_responses:
             return
         for kind, test in self._tests.items():
-            margin = _STICKY_MARGIN if self._is_sticky else _MARGINS[kind]
+            margin = STICKY_MARGIN if self._is_sticky else MARGINS[kind]
             hits = canary.count_status(kind)
             trials = hits + stable.count_status(kind) + margin * stable_responses
             test.add(hits, trials, responses / (responses + stable_responses))
@@ -93,7 +93,7 @@ class StatusComparison:
         self._stable = RequestCount(statuses=baseline.statuses)
         if self._canary_only_since_ns is None:
             self._canary_only_since_ns = now_ns
-        non_success_count = sum(map(self._canary.count_status, _MARGINS))
+        non_success_count = sum(map(self._canary.count_status, MARGINS))
         responses = sum(baseline.statuses)
         self._is_outage = (
             not self._canary.count_status(StatusClass.SUCCESS)

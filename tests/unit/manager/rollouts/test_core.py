@@ -14,11 +14,13 @@ from manager.rollouts.core.machine import (
     InvalidTransition,
     RolloutCommand,
     TaskCounts,
+    Verdict,
     advance,
+    apply_analysis,
     apply_command,
 )
 from manager.rollouts.core.traffic import compute_side_weights
-from manager.state.objects.rollout import Rollout, RolloutState, Step
+from manager.state.objects.rollout import Analysis, Rollout, RolloutState, Step
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import desired_canaries
 from skep.api.labels.table.rollouts import FULL_SET
@@ -125,3 +127,22 @@ def test_placeholder_of_an_empty_side_matches_no_task() -> None:
         substitute_task_names('a{t=~"$canary"} - a{t=~"$stable"}', [task], [])
         == 'a{t=~"web[.]2[.]t1"} - a{t=~"[.]"}'
     )
+
+
+@pytest.mark.parametrize("state", [S.HOLDING, S.BAKING])
+def test_tolerated_failure_holds_an_extended_step_that_had_passed(state: RolloutState) -> None:
+    analysis, steps = Analysis(webhook="http://approver"), [Step(50, SECOND), Step(100)]
+    rollout = Rollout(
+        id="web", state=state, share=50, steps=steps, bake_ns=SECOND, analysis=analysis
+    )
+    counts = TaskCounts(replicas=2, ready=2)
+    passed = apply_analysis(rollout, Verdict(), 2 * SECOND)
+
+    held = apply_analysis(passed, Verdict(is_pending=True, tolerated=("webhook",)), 3 * SECOND)
+
+    assert (advance(held, counts, 3 * SECOND)[0], held.reason) == (
+        held,
+        "waits for webhook to pass",
+    )
+    recovered = apply_analysis(held, Verdict(), 4 * SECOND)
+    assert advance(recovered, counts, 4 * SECOND)[0].state is not state

@@ -14,7 +14,7 @@ const STATES: Partial<Record<Tone, string[]>> = {
     ..."warning retrying waiting paused pause drain degraded forced lost unknown disconnected".split(
       " ",
     ),
-    ..."rolling_back rolled_back rollback_started rollback_paused outdated".split(" "),
+    ..."rolling_back rolled_back rollback_started rollback_paused outdated undecided".split(" "),
   ],
   busy: [
     ..."progress new pending assigned accepted preparing starting stopping moving".split(" "),

@@ -11,6 +11,7 @@ import pytest
 from manager.state.objects.rollout import RolloutState as R
 from skep.api.types.connections import ConnectionCount as Count
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.support.waiting import until
 from tests.unit.manager.rollouts.test_loop import images, rollout, start_rollout
 
 pytestmark = pytest.mark.usefixtures("leaders")
@@ -82,3 +83,22 @@ async def test_disabled_check_never_aborts() -> None:
         service_id = await start_rollout(cluster, **STEPS, max_failed_connections="off")
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
+async def test_few_refused_connections_hold_the_step_also_across_a_pause() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_rollout(
+            cluster, **{**STEPS, "steps": "25:1h,100"}, deadline="1h", min_connections="100000"
+        )
+        await cluster.settle(lambda: rollout(cluster, service_id).state is R.HOLDING)
+        cluster.advance(10)
+        async with traffic(cluster, refused_by="new"):
+            await cluster.settle(lambda: cluster.sessions.connections.undecided.get(service_id))
+            cluster.advance(3600)
+            await until(lambda: "enough connections" in rollout(cluster, service_id).reason)
+
+        cluster.advance(3600)
+        await cluster.settle(lambda: rollout(cluster, service_id).state is R.PAUSED)
+        await cluster.settle(lambda: cluster.sessions.connections.undecided.get(service_id))
+
+        assert rollout(cluster, service_id).share == 25

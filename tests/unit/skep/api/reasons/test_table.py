@@ -71,6 +71,11 @@ MESSAGES = [
     (parse_rollout_reason, rollouts.WAITING_FOR_REQUESTS, {R.WAITING_FOR_REQUESTS}),
     (parse_rollout_reason, rollouts.WAITING_FOR_RELEASE, {R.WAITING_FOR_RELEASE}),
     (parse_rollout_reason, rollouts.TOO_FEW_REQUESTS, {R.TOO_FEW_REQUESTS}),
+    (
+        parse_rollout_reason,
+        f"{rollouts.TOO_FEW_REQUESTS} {rollouts.UNDECIDED_CONNECTIONS}",
+        {R.TOO_FEW_REQUESTS, R.UNDECIDED_CONNECTIONS},
+    ),
     (parse_rollout_reason, rollouts.SMOKE_TEST, set()),
     (parse_deploy_reason, f"{ABORTED_BY}a client", {DeployReason.ABORTED}),
     (parse_error_message, ManagerRequired().message, {E.NOT_A_MANAGER}),
