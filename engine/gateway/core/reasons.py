@@ -36,6 +36,7 @@ REASONS: Final = {
     "out-of-resources": "the gateway ran out of memory, sockets or ports",
     "gateway-ended": "the gateway ended the request",
     "host-redirect": "redirected to another host name",
+    "prefix-redirect": "redirected to the prefix with a trailing slash",
     "address": "the client's address is not allowed",
     "rate-limit": "the client has exceeded the rate limit",
     "password": "the user name or password is missing or wrong",

@@ -15,11 +15,14 @@ from manager.state.core.query import View
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.secret_versions import find_secret, get_original_name
+from skep.api.behavior_changes.v0_5 import PREFIX_REDIRECTS
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.http_options import parse_response_headers
 from skep.api.labels.row import Labels
 from skep.api.labels.table.http_options import (
+    HTTP_ALLOW_PREFLIGHT,
     HTTP_ALLOWED_ADDRESSES,
     HTTP_BASIC_AUTH,
     HTTP_MAX_BODY_SIZE,
@@ -41,8 +44,11 @@ def build_options(view: View, labels: Labels) -> HttpOptions:
         with suppress(InvalidSpec):
             passwords = _load_passwords(view, labels)
     is_restricted = HTTP_ALLOWED_ADDRESSES.is_set(labels)
+    strips_prefix = HTTP_STRIP_PREFIX.read(labels)
     return HttpOptions(
-        strips_prefix=HTTP_STRIP_PREFIX.read(labels),
+        strips_prefix=strips_prefix,
+        redirects_prefix=strips_prefix and not is_change_disabled(view, PREFIX_REDIRECTS),
+        allows_preflight=passwords is not None and HTTP_ALLOW_PREFLIGHT.read(labels),
         response_headers=headers,
         passwords=passwords,
         allowed_subnets=HTTP_ALLOWED_ADDRESSES.read(labels) if is_restricted else None,

@@ -16,7 +16,9 @@ from skep.api.labels.http_options import list_guards
 from skep.api.labels.row import Label, Labels
 from skep.api.labels.table.http import HTTP_TARGET_PORT, HTTP_TRUSTED_PROXIES
 from skep.api.labels.table.http_options import (
+    HTTP_ALLOW_PREFLIGHT,
     HTTP_ALLOWED_ADDRESSES,
+    HTTP_BASIC_AUTH,
     HTTP_MAINTENANCE,
     MAINTENANCE_ALLOWED_ADDRESSES,
 )
@@ -114,6 +116,8 @@ def _is_tcp(port: PortConfig) -> bool:
 
 def _select_guard(guard: Label[Any], labels: Labels) -> dict[str, str]:
     names = {guard.name}
+    if guard is HTTP_BASIC_AUTH:
+        names.add(HTTP_ALLOW_PREFLIGHT.name)
     if _judges_addresses(guard, labels):
         names.add(HTTP_TRUSTED_PROXIES.name)  # it decides which address is the client's
     return {k: v for k, v in labels.items() if k in names or k.startswith(f"{guard.name}.")}

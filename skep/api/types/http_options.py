@@ -53,6 +53,8 @@ class HttpOptions(Struct, frozen=True, kw_only=True):
     response_headers:  the name and value of each header to set; an empty value removes it.
     allowed_subnets:   None allows all clients, and an empty tuple allows none.
     max_body_bytes:    0 for no limit.
+    redirects_prefix:  a request for a stripped prefix itself is redirected to `PREFIX/`.
+    allows_preflight:  a CORS preflight request needs no password.
     """
 
     strips_prefix: bool = False
@@ -62,6 +64,8 @@ class HttpOptions(Struct, frozen=True, kw_only=True):
     max_body_bytes: int = 0
     rate_limit: RateLimit | None = None
     maintenance: MaintenancePage | None = None
+    redirects_prefix: bool = False
+    allows_preflight: bool = False
 
     @property
     def has_guard(self) -> bool:

@@ -112,6 +112,19 @@ HTTP_BASIC_AUTH: Final = Label(
     is_sensitive=True,  # a password or its hash may be pasted by mistake
     help="Asks for a user name and password (HTTP basic authentication) from this secret.",
 )
+HTTP_ALLOW_PREFLIGHT: Final = Label(
+    name="skep.http.allow-preflight",
+    type=BOOLEAN,
+    topic=HTTP_OPTIONS,
+    since="0.5.0",
+    access=Access.USER,
+    default="false",
+    needs=(
+        _NEEDS_PORT,
+        Prerequisite(f"the label {HTTP_BASIC_AUTH}", HTTP_BASIC_AUTH.is_set, is_required=False),
+    ),
+    help="Lets a browser's CORS preflight request reach the tasks without the password.",
+)
 HTTP_ALLOWED_ADDRESSES: Final = Label(
     name="skep.http.allowed-addresses",
     type=_SUBNETS,

@@ -106,6 +106,60 @@ async def test_task_gets_the_user_name_instead_of_the_password(harness):
     assert (seen["x-forwarded-user"], "authorization" in seen) == (["apr1"], False)
 
 
+async def test_only_a_preflight_passes_the_password_and_only_if_allowed(harness):
+    preflight = {"Origin": "https://app.test", "Access-Control-Request-Method": "PUT"}
+
+    async def send(method="OPTIONS", headers=preflight, **options):
+        async with harness.client.request(
+            method, harness.url("/headers"), headers=headers, **options
+        ) as response:
+            return response.status, await response.text()
+
+    await harness.serve("a", options=PROTECTED)
+    assert (await send())[0] == 401
+
+    allowed = replace(PROTECTED, allows_preflight=True)
+    await harness.serve("a", options=allowed)
+    status, seen = await send(headers=preflight | {"X-Forwarded-User": "root"})
+    assert (status, "x-forwarded-user" in json.loads(seen)) == (200, False)
+    for request in (
+        {"method": "GET"},
+        {"headers": {"Origin": "https://app.test"}},
+        {"headers": preflight | {"X-HTTP-Method-Override": "GET"}},
+        {"data": b"body"},
+    ):
+        assert (await send(**request))[0] == 401, request
+
+    client = Http2Client(
+        *await asyncio.open_connection(GATEWAY, harness.proxy.get_route_port("web"))
+    )
+    head = {":method": "OPTIONS", ":scheme": "http", ":authority": "shop.test", ":path": "/"}
+    client.connection.send_headers(1, [*(head | preflight).items()], end_stream=True)
+    assert (await client.wait_for(events.DataReceived)).data == b"a"
+    client.writer.close()
+
+    await harness.serve("a", options=replace(allowed, allowed_subnets=()))
+    assert (await send())[0] == 403
+
+
+async def test_page_at_a_stripped_prefix_is_redirected_to_its_folder(harness):
+    hosts = (HostRule(name="shop.test", path="/app"), HostRule(name="api.test"))
+    options = HttpOptions(strips_prefix=True, redirects_prefix=True)
+    await harness.serve("a", options=options, hosts=hosts)
+
+    assert await raw_request("shop.test", "/app") == (308, "/app/")
+    assert await raw_request("shop.test", "/app?q=%25&r") == (308, "/app/?q=%25&r")
+    for request in (
+        ("shop.test", "/app/"),
+        ("api.test", "/app"),
+        ("shop.test", "/app", "Origin: http://a.test"),
+    ):
+        assert await raw_request(*request) == (200, "a")
+    assert (
+        await send_raw(harness, b"DELETE /app HTTP/1.1\r\nHost: shop.test\r\n\r\n", port=80) == 200
+    )
+
+
 async def test_rotation_ends_a_remembered_password_without_a_reload(harness):
     await harness.serve("a", options=PROTECTED)
     assert await harness.get(**login()) == "a"

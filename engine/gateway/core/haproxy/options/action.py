@@ -80,6 +80,9 @@ local POLL_MS = 5
 local MAX_POLL_MS = 500
 local HALF_BUFFER = 16384
 local MAX_DISCARDED_BYTES = 100 * 1024 * 1024
+local NOT_IN_PREFLIGHT = {
+    "authorization", "upgrade", "x-http-method-override", "x-http-method", "x-method-override",
+}
 
 -- waits: the answer is sent only if the request has waited for `MAX_WAIT_US`.
 local function answer(status, reason, text, headers, waits)
@@ -133,6 +136,26 @@ local function check_body(txn, limit)
     return answer(411, "length-required", "send the body with Content-Length\n", nil, has_room)
 end
 
+-- A browser's preflight has no body and no credentials, and asks for no other protocol.
+local function is_preflight(txn)
+    for _, name in ipairs(NOT_IN_PREFLIGHT) do
+        if txn.f:req_fhdr_cnt(name) > 0 then return false end
+    end
+    return txn.sf:method() == "OPTIONS" and txn.f:req_fhdr_cnt("origin") == 1
+        and txn.f:req_fhdr_cnt("access-control-request-method") == 1
+        and is_true(txn.f:internal_htx_has_eom()) and (txn.f:req_body_len() or 0) == 0
+end
+
+-- Relative links in a page at `/app` would lead outside of the prefix. Only a page's request is
+-- redirected: uploads, WebSockets and requests from other origins may be unable to follow.
+local function build_prefix_redirect(txn, prefix)
+    local method = txn.sf:method()
+    if txn.f:path() ~= prefix or (method ~= "GET" and method ~= "HEAD") then return nil end
+    if txn.f:req_fhdr("upgrade") or txn.f:req_fhdr("origin") then return nil end
+    local location = prefix .. "/" .. txn.f:pathq():sub(#prefix + 1)
+    return answer(308, "prefix-redirect", "", {location = location})
+end
+
 -- Returns the gateway's own answer, or nil if a task gets the request.
 local function decide(txn, request)
     local options = request.options
@@ -148,14 +171,16 @@ local function decide(txn, request)
     if delay_s and delay_s > 0 then
         return answer(429, "rate-limit", "too many requests\n", {["retry-after"] = "" .. delay_s})
     end
-    local refusal = options.protected and check_login(txn, request)
+    request.is_preflight = options.preflight and options.user and is_preflight(txn)
+    local refusal = options.protected and not request.is_preflight and check_login(txn, request)
     if refusal then return refusal end
     if options.maintenance and not is_listed(request.client, options.exempt) then
         local retry_after, content_type, page = table.unpack(options.maintenance[1])
         local headers = {["retry-after"] = retry_after, ["content-type"] = content_type}
         return answer(503, "maintenance", page, headers)
     end
-    return options.body and check_body(txn, tonumber(options.body[1][1]))
+    return (options.slash and request.prefix ~= "" and build_prefix_redirect(txn, request.prefix))
+        or (options.body and check_body(txn, tonumber(options.body[1][1])))
 end
 
 local function build_headers(request, own)
@@ -218,6 +243,7 @@ local function rewrite(txn, request)
         txn.http:req_del_header("authorization")
         txn.http:req_set_header("x-forwarded-user", request.user)
     end
+    if request.is_preflight then txn.http:req_del_header("x-forwarded-user") end
     if request.options.header then txn:set_var("txn.edits_response", true) end
 end
 

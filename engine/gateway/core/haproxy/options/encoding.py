@@ -76,6 +76,10 @@ def _iter_records(options: HttpOptions) -> Iterator[_Record]:
     if options.passwords is not None:
         yield ("protected",)
         yield from (("user", name, hashed) for name, hashed in options.passwords.hashes)
+    if options.allows_preflight:
+        yield ("preflight",)
+    if options.redirects_prefix:
+        yield ("slash",)
     if options.max_body_bytes:
         yield "body", options.max_body_bytes
     if options.rate_limit is not None:

@@ -9,11 +9,14 @@ from manager.secrets.kinds import CONFIG, SECRET
 from manager.secrets.operations import create_object, remove_object
 from manager.secrets.rotate import rotate_secret_or_config
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
+from skep.api.labels.guards import keep_guards
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.gateway import HostRule
 from skep.api.types.http_options import NO_OPTIONS, HttpOptions, PasswordFile, RateLimit
 from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
 from tests.fakes.acme import https_cluster, https_spec
 from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
 
@@ -185,3 +188,23 @@ async def test_rotations_reach_the_nodes_and_traefik_gets_no_guarded_service():
 
         assert get_options().maintenance.content_type == "application/json"
         assert build_traefik_configuration(cluster.store.view()) == {}
+
+
+@pytest.mark.parametrize(("level", "redirects"), [("0.4.0", False), ("0.5.0", True)])
+async def test_level_decides_whether_a_prefix_is_redirected(cluster, level, redirects):
+    (stored,) = cluster.env.store.view().clusters
+    updated = replace(stored, compatibility_level=CompatibilityLevel(level))
+    await cluster.env.store.update(lambda tx: tx.clusters.update(updated))
+
+    route = await create(cluster, {"strip-prefix": "true"}, "shop.test/api")
+
+    assert route.options == HttpOptions(strips_prefix=True, redirects_prefix=redirects)
+
+
+async def test_preflight_needs_its_label_and_no_automatic_rollback_allows_it_again(cluster):
+    closed = {"skep.http.port": "80", "skep.http.basic-auth-secret": "users"}
+    opened = closed | {"skep.http.allow-preflight": "true"}
+    restored = keep_guards(ServiceSpec(Labels=closed), ServiceSpec(Labels=opened)).Labels
+
+    assert (await create(cluster, {}, **opened)).options.allows_preflight
+    assert not build_options(cluster.env.store.view(), restored).allows_preflight

@@ -91,13 +91,13 @@ async def test_few_refused_connections_hold_the_step_also_across_a_pause() -> No
             cluster, **{**STEPS, "steps": "25:1h,100"}, deadline="1h", min_connections="100000"
         )
         await cluster.settle(lambda: rollout(cluster, service_id).state is R.HOLDING)
-        cluster.advance(10)
+        cluster.advance(400)
         async with traffic(cluster, refused_by="new"):
             await cluster.settle(lambda: cluster.sessions.connections.undecided.get(service_id))
-            cluster.advance(3600)
+            cluster.advance(4000)  # a leader's clock may be behind
             await until(lambda: "enough connections" in rollout(cluster, service_id).reason)
 
-        cluster.advance(3600)
+        cluster.advance(4000)
         await cluster.settle(lambda: rollout(cluster, service_id).state is R.PAUSED)
         await cluster.settle(lambda: cluster.sessions.connections.undecided.get(service_id))
 
