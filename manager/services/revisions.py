@@ -11,6 +11,7 @@ from manager.orchestrator.core.kept_secrets import (
     keeps_secrets,
     with_current_secrets,
 )
+from manager.orchestrator.core.kept_variables import with_current_variables
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import record_service_change, supersede_rollout
@@ -183,7 +184,9 @@ def with_revision_spec(
         Labels=merge_revision_labels(service, revision),
     )
     if keep_current_secrets:
-        spec = with_current_secrets(tx, service, spec)
+        spec = with_current_variables(tx, service, with_current_secrets(tx, service, spec))
+    elif use_latest_secrets:
+        spec = with_current_variables(tx, service, spec, has_served=False)
     check_image_exists(tx, service, spec)
     check_references(tx, spec)
     check_ports(tx, spec, service.id)

@@ -280,7 +280,7 @@ async def roll_back_service(
             return build_rollback_response(tx, service.id)
         if service.previous_spec is None:
             raise NoPreviousSpec(service.id)
-        previous = find_rollback_spec(tx, service)
+        previous = find_rollback_spec(tx, service, is_manual=True)
         check_image_exists(tx, service, previous)
         check_references(tx, previous)
         check_ports(tx, previous, service.id)

@@ -26,6 +26,7 @@ from manager.stacks.secrets_and_configs import (
     restore_secret_or_config,
 )
 from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
+from manager.stacks.variables import keep_variables, review_variables
 from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
@@ -65,6 +66,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         _switch_defaults(changeset, request.Defaults)
     if changeset.defaults.includes(JOB_ATTEMPTS):
         request = replace(request, Spec=disable_gate_restarts(request.Spec))
+    request = review_variables(changeset, request)
     if stopped := prepare_volume_claims(changeset, request.Spec.Services, prunes=request.Prune):
         services = [*request.Spec.Services, *stopped]
         request = replace(request, Spec=replace(request.Spec, Services=services))
@@ -147,7 +149,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
             spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=force_update))
         restore_service(changeset, replace(saved, spec=spec))
 
-    snapshot = keep_credentials(changeset, snapshot)
+    snapshot = keep_variables(changeset, keep_credentials(changeset, snapshot))
     _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
     specs = [saved.spec for saved in snapshot.services.values()]
     stopped = prepare_volume_claims(changeset, specs, prunes=True)

@@ -16,14 +16,15 @@ from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import (
+    differs_only_in_settings,
     join_variable_names,
     list_changed_variables,
-    list_reverted_credentials,
 )
-from manager.secrets.core.versions import find_superseded_version
+from manager.secrets.core.versions import find_superseded_version, list_reverted_variables
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hotfix import find_in_progress, is_replaced_by_active_deploy
+from manager.stacks.variables import with_deployed_variables
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
@@ -44,6 +45,7 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.queries.stacks import find_latest
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
+from skep.api.behavior_changes.v0_5 import ENV_SECRET_SETTINGS
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
@@ -73,6 +75,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     if (
         not stale_version
         or not _should_keep_secrets(changeset)
+        or _changes_only_settings(changeset, current, spec.Data)
         or _has_rotation_failed(changeset, current, spec.Data)
     ):
         return spec
@@ -138,8 +141,10 @@ def with_deployed_secrets(
 ) -> StackRevision:
     """Return the revision, updated so that a rollback keeps the secret values deployed so far.
 
-    only_ids:  the current versions to keep; None for all.
+    only_ids:  the current versions to keep; None for all, and for plain variables too.
     """
+    if only_ids is None:
+        revision = with_deployed_variables(tx, revision)
     current_by_old_id: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
@@ -187,7 +192,8 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
     if current.spec.Data and current.spec.Data == new.spec.Data:
         return
     number = get_number(tx.secrets, current)
-    if earlier_version := new.spec.Data and find_superseded_version(
+    may_be_stale = new.spec.Data and not _changes_only_settings(changeset, current, new.spec.Data)
+    if earlier_version := may_be_stale and find_superseded_version(
         tx.secrets, current, new.spec.Data
     ):
         message = (
@@ -277,12 +283,22 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, data: bytes) 
     if data == current.spec.Data or not _is_env_file(tx, current):
         return
     older = list_older_versions(tx.secrets, current.spec.Name)
-    names = list_reverted_credentials(older, current, data)
+    names = list_reverted_variables(tx.secrets, current, data)
     if names and not any(_has_rotation_failed(changeset, current, v.spec.Data) for v in older):
         raise Conflict(
             f"its file has values that a rotation has replaced ({join_variable_names(names)}): put "
             "the present values into the file, or add --restore-secrets to return to the old ones"
         )
+
+
+def _changes_only_settings(changeset: Changeset, current: Secret, data: bytes) -> bool:
+    """Return whether an env file may go back like code, since it keeps all its credentials."""
+    return (
+        changeset.defaults.includes(ENV_SECRET_SETTINGS)
+        and changeset.restores_secrets is None
+        and _is_env_file(changeset.tx, current)
+        and differs_only_in_settings(current.spec.Data, data)
+    )
 
 
 def _is_env_file(tx: Transaction, current: Secret) -> bool:
@@ -318,6 +334,7 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
         or current.id == version.id
         or keeps_value(current, version.spec)
         or not changeset.owns(current.spec.Labels)
+        or _changes_only_settings(changeset, current, version.spec.Data)
         or _has_rotation_failed(changeset, current, version.spec.Data)
     ):
         return saved

@@ -41,6 +41,7 @@ from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, NotFound
+from skep.api.types.hazards import HazardKind
 from skep.api.types.stacks import (
     ABORTED_BY,
     DeployState,
@@ -138,8 +139,9 @@ def _apply_revision(
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(changeset.tx, changeset.stack, request)
     images.record(changeset)
+    keeps_values = any(hazard.Kind == HazardKind.CREDENTIAL for hazard in changeset.hazards)
     has_effect = changeset.changes or changeset.errors or changeset.restores_secrets
-    if not has_effect and target.snapshot.contents != current.contents:
+    if not has_effect and (keeps_values or target.snapshot.contents != current.contents):
         changeset.warnings.append(_ONLY_SECRETS_WARNING.format(number=target.number))
 
 

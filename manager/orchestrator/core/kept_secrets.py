@@ -10,6 +10,10 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.kept_variables import (
+    list_differing_variables,
+    with_current_variables,
+)
 from manager.orchestrator.core.updater import has_unfinished_update
 from manager.state.core.query import View
 from manager.state.core.secret_references import replace_version_ids
@@ -52,16 +56,21 @@ def with_current_secrets(
     return _with_secret_ids(target, new_ids)
 
 
-def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpec:
+def find_rollback_spec(
+    view: View | Transaction, service: Service, *, is_manual: bool = False
+) -> ServiceSpec:
     """Return the spec that undoes a service's last update.
 
     If that update only rotated secrets, the secrets are rolled back too.
+    is_manual:  a user has asked for it; the rollback of a failed update restores all variables.
     """
     previous = service.previous_spec
     assert previous is not None
     if not keeps_secrets(view, service):
         return previous
     kept = with_current_secrets(view, service, previous)
+    if is_manual:
+        kept = with_current_variables(view, service, kept)
     return previous if has_same_tasks(kept, service.spec) else kept
 
 
@@ -80,9 +89,14 @@ def with_canary_secrets(
 def describe_kept_secrets(
     view: View | Transaction, earlier: ServiceSpec, restored: ServiceSpec
 ) -> list[str]:
-    """Return a warning for each secret that a rollback to the spec `earlier` has not restored."""
+    """Return a warning for each credential that a rollback to `earlier` has not restored."""
     kept = _index_secret_ids(view, restored)
-    return [
+    variables = [
+        f"variable {name} keeps its present credential: `skep service rollback --to REVISION "
+        "--restore-secrets` returns to a revision's value"
+        for name in list_differing_variables(earlier, restored)
+    ]
+    return variables + [
         f"secret {name} was not rolled back: the service keeps the value of the later rotation. "
         "`skep service rollback --to REVISION --restore-secrets` returns to a revision's value"
         for name, version_id in _index_secret_ids(view, earlier).items()

@@ -7,15 +7,14 @@ Comparisons return only variable names, never values.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from manager.state.core.transaction import Transaction
-from manager.state.objects.secret import Secret
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.credential_values import is_setting, list_credentials
 from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
 from skep.api.errors import InvalidArgument
-from skep.api.field_changes import is_credential_name
 from skep.api.labels.secret_variables import (
     find_env_files,
     find_source,
@@ -36,7 +35,6 @@ _MAX_LISTED_TARGETS: Final = 10
 # Messages show only the names that match this pattern, since key material in a malformed file can
 # parse as a variable name.
 _CONVENTIONAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
-_URL_WITH_PASSWORD: Final = re.compile(r"://[^:/@\s]{0,200}:[^@\s]{1,500}@")
 _MAX_LISTED_NAMES: Final = 10
 
 
@@ -147,23 +145,38 @@ def _explain_unknown_target(spec: ServiceSpec, target: str) -> str:
 
 def list_changed_variables(old: bytes, new: bytes) -> list[str]:
     """Return the names of the variables that are added, removed or changed."""
-    before, after = _parse_or_empty(old), _parse_or_empty(new)
+    before, after = parse_or_empty(old), parse_or_empty(new)
     return sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
 
 
-def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: bytes) -> list[str]:
-    """Return the credential variables that `new` reverts to their value in an earlier version."""
-    current_values = _parse_or_empty(current.spec.Data)
-    changed = {
-        name: value
-        for name, value in _parse_or_empty(new).items()
-        if value
-        and current_values.get(name, value) != value
-        and (is_credential_name(name) or _URL_WITH_PASSWORD.search(value))
+def differs_only_in_settings(old: bytes, new: bytes) -> bool:
+    """Return whether two env files differ, and only in variables that clearly are settings."""
+    before, after = parse_or_empty(old), parse_or_empty(new)
+    changed = before.items() ^ after.items()
+    return bool(before and after and changed) and all(is_setting(*item) for item in changed)
+
+
+def list_secret_values(name: str, value: str) -> list[str]:
+    """Return the texts that identify a variable of an env file; none for a setting.
+
+    A credential is recognized under any name, and any other value only under its own name.
+    """
+    return [] if is_setting(name, value) else list_credentials(name, value) or [f"{name}={value}"]
+
+
+def list_replaced_values(old: bytes, new: bytes, *, is_rotation: bool) -> set[str]:
+    """Return the `list_secret_values` of an env file that its next version has replaced.
+
+    A rotation exists to replace credentials, so it needs no other evidence of them.
+    """
+    after = parse_or_empty(new)
+    return {
+        text
+        for name, value in parse_or_empty(old).items() - after.items()
+        if is_rotation or (name in after and list_credentials(name, value))
+        for text in list_secret_values(name, value)
+        if text not in list_secret_values(name, after.get(name, ""))
     }
-    earlier = (v for v in versions if changed and v.meta.created_ns < current.meta.created_ns)
-    earlier_items = {item for v in earlier for item in _parse_or_empty(v.spec.Data).items()}
-    return sorted(name for name, _ in changed.items() & earlier_items)
 
 
 def join_variable_names(names: list[str]) -> str:
@@ -173,7 +186,8 @@ def join_variable_names(names: list[str]) -> str:
     return ", ".join([*shown, f"{others} not named here"] if others else shown)
 
 
-def _parse_or_empty(data: bytes) -> dict[str, str]:
+def parse_or_empty(data: bytes) -> dict[str, str]:
+    """Return the variables of a secret; none if it is no env file."""
     try:
         return parse_env_secret(data)
     except InvalidArgument:  # reported by `check_variable_values`

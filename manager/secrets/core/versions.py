@@ -14,16 +14,18 @@ created, since that release promised to keep them.
 from __future__ import annotations
 
 import hmac
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
+from manager.secrets.core.variables import list_replaced_values, list_secret_values, parse_or_empty
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows, View
 from manager.state.core.tables import Table
 from manager.state.core.transaction import Transaction
+from manager.state.core.value_digests import compute_digest
 from manager.state.objects.secret import RemovedValue, Secret, VersionRecord
 from manager.state.queries.secret_versions import (
     VERSION_OF_LABEL,
@@ -45,7 +47,8 @@ _MAX_RECORDS: Final = 10
 
 MAX_REMOVED_VALUES: Final = 50
 """Maximum number of digests per name, applied separately to rotated values and to all others."""
-_DIGEST_BYTES: Final = 16
+_MAX_REMOVED_VARIABLES: Final = 100
+_VARIABLES_SCHEMA: Final = FIELDS[RemovedValue]["variables"]
 
 DEFAULT_KEEP_COUNT: Final = 10
 
@@ -119,7 +122,9 @@ def remove_version(tx: Transaction, table: Table[T], version: T) -> None:
         rows.update(replace(remaining[-1], last_removed_number=last_number))
     if remaining and isinstance(removed, Secret) and tx.schema >= _REMOVED_VALUES_SCHEMA:
         survivor = tx.secrets.require(remaining[-1].id)
-        if (values := merge_removed_values(survivor, removed)) != survivor.removed_values:
+        others = list_versions(tx.secrets, name) if tx.schema >= _VARIABLES_SCHEMA else []
+        replaced = _list_replaced_values(removed, others)
+        if (values := merge_removed_values(survivor, removed, replaced)) != survivor.removed_values:
             tx.secrets.update(replace(survivor, removed_values=values))
 
 
@@ -151,12 +156,52 @@ def find_superseded_version(rows: Rows[Secret], current: Secret, data: bytes) ->
         (value.created_ns, value.number)
         for version in versions
         for value in version.removed_values
-        if hmac.compare_digest(value.digest, _compute_digest(value.salt, data))
+        if hmac.compare_digest(value.digest, compute_digest(value.salt, data))
     ]
     return max(matches)[1] if matches and max(matches) < creation_order[current.id] else 0
 
 
-def merge_removed_values(survivor: Secret, removed: Secret) -> list[RemovedValue]:
+def list_reverted_variables(rows: Rows[Secret], current: Secret, data: bytes) -> list[str]:
+    """Return the variables to which an env file gives a value that has been replaced."""
+    versions, present = list_versions(rows, current.spec.Name), parse_or_empty(current.spec.Data)
+    replaced = {text for version in versions for text in _list_replaced_values(version, versions)}
+    removed = [value for version in versions for value in version.removed_values if value.variables]
+    valid = {text for item in present.items() for text in list_secret_values(*item)}
+
+    def is_reverted(name: str, text: str) -> bool:
+        if text in (list_secret_values(name, present[name]) if name in present else valid):
+            return False
+        return text in replaced or any(
+            compute_digest(value.salt, text.encode()) in value.variables for value in removed
+        )
+
+    return sorted(
+        name
+        for name, value in parse_or_empty(data).items() - present.items()
+        if any(is_reverted(name, text) for text in list_secret_values(name, value))
+    )
+
+
+def _list_replaced_values(version: Secret, versions: Sequence[Secret]) -> set[str]:
+    """Return the values that the next version has replaced. A rollback replaces none."""
+    number = version.records[-1].number
+    later = [(r, v) for v in versions for r in v.records if r.number > number]
+    if not later:
+        return set()
+    record, successor = min(later, key=lambda item: item[0].number)
+    if record.cause is Cause.ROLLBACK:
+        return set()
+    is_rotation = record.cause is not Cause.STACK_DEPLOY or any(
+        value.is_rotated and number < value.number < record.number  # it was removed first
+        for other in versions
+        for value in other.removed_values
+    )
+    return list_replaced_values(version.spec.Data, successor.spec.Data, is_rotation=is_rotation)
+
+
+def merge_removed_values(
+    survivor: Secret, removed: Secret, replaced: Collection[str]
+) -> list[RemovedValue]:
     """Return the digests to store on a surviving version when `removed` is deleted."""
     values = [*survivor.removed_values, *removed.removed_values]
     if removed.spec.Driver is None and removed.spec.Data:  # driver values are never in stack files
@@ -165,8 +210,12 @@ def merge_removed_values(survivor: Secret, removed: Secret) -> list[RemovedValue
             number=record.number,
             created_ns=removed.meta.created_ns,
             salt=removed.id,
-            digest=_compute_digest(removed.id, removed.spec.Data),
+            digest=compute_digest(removed.id, removed.spec.Data),
             is_rotated=record.cause is Cause.ROTATED,
+            variables=[
+                compute_digest(removed.id, text.encode())
+                for text in sorted(replaced)[:_MAX_REMOVED_VARIABLES]
+            ],
         )
         values.append(value)
     # Frequent rotations must not evict the original value, which a stack file may hold for years.
@@ -176,10 +225,6 @@ def merge_removed_values(survivor: Secret, removed: Secret) -> list[RemovedValue
 def _select_newest(values: Sequence[RemovedValue], *, is_rotated: bool) -> list[RemovedValue]:
     selected = [value for value in values if value.is_rotated is is_rotated]
     return sorted(selected, key=lambda value: value.number)[-MAX_REMOVED_VALUES:]
-
-
-def _compute_digest(salt: str, data: bytes) -> bytes:
-    return hmac.digest(salt.encode(), data, "sha256")[:_DIGEST_BYTES]
 
 
 def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple[list[T], list[T]]:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import reduce
 from typing import Final
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.kept_variables import merge_former_credentials
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.shown_notes import list_shown_digests
+from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows, View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -96,6 +99,11 @@ def trim_history(tx: Transaction, stack: str) -> None:
     others = [revision for revision in revisions if revision.state is not DeployState.DEPLOYED]
     for revision in (*deployed[:-KEPT_REVISIONS], *others[:-KEPT_REVISIONS]):
         tx.stack_revisions.remove(revision.id)
+    if len(deployed) > KEPT_REVISIONS and tx.schema >= FIELDS[StackRevision]["former_credentials"]:
+        oldest = deployed[-KEPT_REVISIONS]
+        merged = reduce(merge_former_credentials, deployed[:-KEPT_REVISIONS], oldest)
+        if merged != oldest:
+            tx.stack_revisions.update(merged)
 
 
 def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:

@@ -21,7 +21,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.restore import Restore
 from manager.state.objects.rollout import Analysis, Rollout
-from manager.state.objects.secret import Secret
+from manager.state.objects.secret import RemovedValue, Secret
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
@@ -62,6 +62,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "immediate_rollback_at": 4,
     },
     Secret: {"records": 3, "last_removed_number": 3, "owner": 3, "removed_values": 4},
+    RemovedValue: {"variables": 5},
     Config: {"records": 3, "last_removed_number": 3, "owner": 3},
     Network: {"owner": 3},
     Node: {
@@ -87,6 +88,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "known_failures": 4,
         "watch_ns": 4,
         "watch": 4,
+        "former_credentials": 5,
         "shown_notes": 5,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},

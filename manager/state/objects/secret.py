@@ -42,10 +42,11 @@ class SyncProblem(StoredObject, frozen=True, kw_only=True):
     is_rollback: bool = False
 
 
-class RemovedValue(Struct, frozen=True, kw_only=True, gc=False):
+class RemovedValue(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The digest of a removed version's data, with its original number and creation time.
 
     is_rotated: the value came from a rotation rather than from a stack file.
+    variables: for an env file, the digests of the values that the next version has replaced.
     """
 
     number: int
@@ -53,6 +54,19 @@ class RemovedValue(Struct, frozen=True, kw_only=True, gc=False):
     salt: str
     digest: bytes
     is_rotated: bool
+    variables: list[bytes] = field(default_factory=list)
+
+
+class Revocation(StoredObject, frozen=True, kw_only=True):
+    """A revoked version of the secret `name`. It has the version's id, and outlives the secret.
+
+    digests: the values that the scope of the stack `owner` may no longer use. Never expose them.
+    """
+
+    name: str = ""
+    owner: str = ""
+    records: list[VersionRecord] = field(default_factory=list)
+    digests: list[bytes] = field(default_factory=list)
 
 
 class Secret(StoredObject, frozen=True, kw_only=True):

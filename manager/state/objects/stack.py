@@ -51,6 +51,14 @@ class StackSnapshot(Struct, frozen=True, kw_only=True, gc=False):
     contents: list[SavedContent] = field(default_factory=list)
 
 
+class FormerCredential(Struct, frozen=True, gc=False):
+    """The digest of a credential that a service had in a plain variable. Never expose it."""
+
+    service: str
+    variable: str
+    digest: bytes
+
+
 class WatchedService(Struct, frozen=True, gc=False):
     """A service that a deploy waits for, and the spec version that the deploy gave it."""
 
@@ -129,6 +137,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     judges_release:  a rollout waits, and fails, for the other services of the deploy.
     watch_ns:  the length of the watch period that follows a success; 0 for none.
     watch:     that period, once it has begun.
+    former_credentials:  those of the deleted revisions, by which a deploy recognizes an old file.
     shown_notes:  the digests of the plan's notes that this deploy or an earlier one has shown.
 
     The other fields are cleared when the deploy ends. Those that a rollback needs are kept until
@@ -178,6 +187,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     known_failures: dict[str, list[str]] = field(default_factory=dict)
     watch_ns: int = 0
     watch: WatchPeriod | None = None
+    former_credentials: list[FormerCredential] = field(default_factory=list)
     shown_notes: list[str] = field(default_factory=list)
 
     @property

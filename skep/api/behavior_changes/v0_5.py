@@ -290,3 +290,23 @@ STACK_REVISION_NUMBERS: Final = _stack_default(
     "has the service's revision numbers, and every column",
     "has the stack's numbers with commit and message; all columns need `--wide`",
 )
+KEPT_VARIABLES: Final = _stack_default(
+    "a rollback past the change of a credential in a plain variable",
+    "restores the replaced credential",
+    "keeps the present one, unless you add `--restore-secrets`",
+)
+ENV_SECRET_SETTINGS: Final = _stack_default(
+    "an earlier version of a `.env` secret that differs only in settings, such as `LOG_LEVEL`",
+    "returns only with `--restore-secrets`",
+    "returns with a deploy or a stack's rollback",
+)
+STALE_VARIABLES: Final = _corrected(
+    "an edited `.env` secret with a replaced credential, such as `GITHUB_PAT`",
+    "is deployed, unless the variable's name has a known ending",
+    "needs `--restore-secrets`",
+)
+MASKED_FILES: Final = _corrected(
+    "a secret's file, or a part of a secret, in the output of a health check or a hook",
+    "is stored and shown",
+    "becomes `[secret]`",
+)

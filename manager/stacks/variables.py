@@ -1,0 +1,116 @@
+"""Keep the present credentials in plain variables, or stop a deploy that brings back old ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from manager.orchestrator.core.kept_secrets import list_secret_references
+from manager.orchestrator.core.kept_variables import (
+    CredentialHistory,
+    list_differing_variables,
+    map_settled_specs,
+    map_variables,
+)
+from manager.secrets.core.variables import join_variable_names, parse_or_empty
+from manager.stacks.changeset import Changeset
+from manager.state.core.transaction import Transaction
+from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.stacks import list_services
+from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
+from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
+from skep.api.credential_values import list_credentials
+from skep.api.labels.secret_variables import parse_variables
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackDeployRequest
+
+
+def review_variables(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
+    """Add a hazard for each replaced credential in a request; with --keep-secrets, correct it."""
+    present = map_settled_specs(changeset.tx, changeset.stack)
+    if changeset.replaced is not None:  # its new values may be the reason for the hotfix
+        present |= {name: s.spec for name, s in changeset.replaced.baseline.services.items()}
+    history = CredentialHistory(changeset.tx, changeset.stack, present)
+    specs = [_review(changeset, history, s, request.RestoreSecrets) for s in request.Spec.Services]
+    return replace(request, Spec=replace(request.Spec, Services=specs))
+
+
+def keep_variables(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
+    """Return a rollback's target with the present credentials, unless it should restore them."""
+    tx, stack, restores = changeset.tx, changeset.stack, bool(changeset.restores_secrets)
+    history = CredentialHistory(tx, stack, map_settled_specs(tx, stack))
+    services = {
+        name: replace(saved, spec=_review(changeset, history, saved.spec, restores))
+        for name, saved in snapshot.services.items()
+    }
+    return replace(snapshot, services=services)
+
+
+def with_deployed_variables(tx: Transaction, revision: StackRevision) -> StackRevision:
+    """Return the revision, updated so that a rollback keeps the credentials deployed so far."""
+    if not revision.defaults.includes(KEPT_VARIABLES):
+        return revision
+    baseline = revision.baseline.services
+    present = {service.spec.Name: service.spec for service in list_services(tx, revision.stack)}
+    history = CredentialHistory(tx, revision.stack, present, [s.spec for s in baseline.values()])
+    services = {name: replace(s, spec=history.keep(s.spec)) for name, s in baseline.items()}
+    return replace(revision, baseline=replace(revision.baseline, services=services))
+
+
+def _review(
+    changeset: Changeset, history: CredentialHistory, spec: ServiceSpec, restores: bool | None
+) -> ServiceSpec:
+    """Return the spec to write, and add its hazards. If `restores` is None, the user chooses."""
+    if not changeset.defaults.includes(KEPT_SECRETS):
+        return spec
+    may_keep = changeset.defaults.includes(KEPT_VARIABLES)
+    if may_keep and restores is False and (kept := history.keep(spec)) != spec:
+        subject = join_variable_names(list_differing_variables(spec, kept)) or "its command"
+        hazard = Hazard(
+            Kind=HazardKind.CREDENTIAL,
+            Object=f"service {spec.Name}",
+            Message=f"it keeps the present credentials in {subject}, not the replaced ones",
+            Remedy="none if the present values are right. To return to the replaced values, use "
+            "--restore-secrets",
+        )
+        changeset.hazards.append(hazard)
+        spec = kept
+    replaced = history.find_replacements(spec)
+    if names := sorted({*replaced, *_iter_moved_to_secrets(changeset.tx, history, spec)}):
+        remedy = "put the present values into `.env` or the stack file, and deploy"
+        if may_keep and not restores:
+            remedy += ", or add --keep-secrets" if replaced else ""
+            remedy += ". If the earlier values are right, add --restore-secrets"
+        hazard = Hazard(
+            Kind=HazardKind.CREDENTIAL,
+            Object=f"service {spec.Name}",
+            Message=f"a replaced credential returns in {join_variable_names(names)}: it may no "
+            "longer be valid, or have leaked",
+            Remedy=remedy,
+        )
+        changeset.hazards.append(hazard if restores else hazard.as_blocking("replaced", *names))
+    return spec
+
+
+def _iter_moved_to_secrets(
+    tx: Transaction, history: CredentialHistory, spec: ServiceSpec
+) -> Iterator[str]:
+    """Yield the variables whose credential a secret has replaced. No spec may get its value."""
+    present = history.present.get(spec.Name)
+    variables, present_variables = map_variables(spec), map_variables(present)
+    if present is None or not (added := variables.keys() - present_variables.keys()):
+        return
+    secrets = (tx.secrets.get(reference.SecretID) for reference in list_secret_references(present))
+    contents = [secret.spec.Data for secret in secrets if secret]
+    files = [*map(parse_or_empty, contents)]
+    contents += [value.encode() for file in files for value in file.values()]
+    supplied = {*parse_variables(present.Labels), *(name for file in files for name in file)}
+    supplied.update(name.removesuffix("_FILE") for name in present_variables if contents)
+    for name in added & supplied:
+        if any(
+            history.list_origins(credential) and not any(credential.encode() in c for c in contents)
+            for credential in list_credentials(name, variables[name])
+        ):
+            yield name
