@@ -7,7 +7,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
+from msgspec.structs import replace
 
+from manager.state.objects.rollout import ConnectionLimit
 from manager.state.objects.rollout import RolloutState as R
 from skep.api.types.connections import ConnectionCount as Count
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -87,9 +89,14 @@ async def test_disabled_check_never_aborts() -> None:
 
 async def test_few_refused_connections_hold_the_step_also_across_a_pause() -> None:
     async with service_cluster() as cluster:
-        service_id = await start_rollout(
-            cluster, **{**STEPS, "steps": "25:1h,100"}, deadline="1h", min_connections="100000"
-        )
+        service_id = await start_rollout(cluster, **{**STEPS, "steps": "25:1h,100"}, deadline="1h")
+
+        def raise_minimum(tx) -> None:  # the label would make the check a required one
+            stored = tx.rollouts.require(service_id)
+            analysis = replace(stored.analysis, connections=ConnectionLimit(5, 100_000))
+            tx.rollouts.update(replace(stored, analysis=analysis))
+
+        await cluster.store.update(raise_minimum)
         await cluster.settle(lambda: rollout(cluster, service_id).state is R.HOLDING)
         cluster.advance(400)
         async with traffic(cluster, refused_by="new"):
