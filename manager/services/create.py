@@ -15,6 +15,7 @@ from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.spec_versions import keep_count
 from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.backup_admission import review_service_backups
+from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
 from manager.services.preauthorization import admit_image
 from manager.services.references import (
@@ -27,13 +28,14 @@ from manager.services.references import (
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun, Service
-from manager.state.queries.compatibility import get_level
+from manager.state.queries.compatibility import get_level, is_change_disabled
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.secret_versions import describe_older_versions
 from manager.trust.admission import ImageChange, TrustEnv
 from skep.api.access.ownership import choose_owner
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS
 from skep.api.ids import new_object_id
 from skep.api.labels.backups import list_backup_labels
 from skep.api.labels.check import normalize_labels
@@ -60,6 +62,8 @@ async def create_service(
     spec = normalize_spec(
         replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
     )
+    if not is_change_disabled(env.store.view(), SCHEDULED_ATTEMPTS):
+        spec = limit_scheduled_attempts(spec)
     warnings = check_service_spec(
         spec, nodes=env.store.view().nodes, level=get_level(env.store.view())
     )
