@@ -24,6 +24,7 @@ from engine.containers.core.health import (
     next_probe_delay_ns,
     timeout_message,
     truncate_output,
+    with_first_start_pace,
 )
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
@@ -55,6 +56,7 @@ def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
     """Start probing a running container, if it has a health check."""
     probe = build_probe(record.config)
     if probe is not None:
+        probe = with_first_start_pace(probe, record.config)
         probe = replace(probe, starts_early=_may_probe_early(env, record))
         tracked = env.tracker.get_or_create(record.id)
         if tracked.health_task is not None:

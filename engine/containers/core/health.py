@@ -11,6 +11,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
+from skep.api.first_starts import FIRST_START_LABEL, START_PERIOD_NS
 from skep.api.types.containers import ContainerConfig
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -19,6 +20,7 @@ _DEFAULT_INTERVAL_NS = 30 * SECOND_NS
 _DEFAULT_TIMEOUT_NS = 30 * SECOND_NS
 _DEFAULT_START_INTERVAL_NS = 5 * SECOND_NS
 _FIRST_EARLY_PROBE_NS = SECOND_NS // 10
+_MAX_FIRST_START_INTERVAL_NS = 2 * MINUTE_NS  # a deploy must not reach its deadline
 _DEFAULT_RETRIES = 3
 _MAX_RESULTS = 5
 _MAX_OUTPUT_BYTES = 4096
@@ -79,6 +81,15 @@ def build_probe(config: ContainerConfig) -> Probe | None:
         start_interval_ns=check.StartInterval or _DEFAULT_START_INTERVAL_NS,
         retries=check.Retries or _DEFAULT_RETRIES,
     )
+
+
+def with_first_start_pace(probe: Probe, config: ContainerConfig) -> Probe:
+    """Keep a stack's default start period from probing new data earlier than Compose does."""
+    check = config.Healthcheck
+    has_default_period = check and check.StartPeriod == START_PERIOD_NS and not check.StartInterval
+    if not has_default_period or FIRST_START_LABEL not in (config.Labels or ()):
+        return probe
+    return replace(probe, start_interval_ns=min(probe.interval_ns, _MAX_FIRST_START_INTERVAL_NS))
 
 
 def _parse_test_command(test: Sequence[str], shell: Sequence[str]) -> list[str]:

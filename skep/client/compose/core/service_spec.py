@@ -9,6 +9,7 @@ from typing import Any, Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from skep.api.first_starts import START_PERIOD_NS
 from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.http import HTTP
 from skep.api.labels.table.networks import DNS_EARLY, PUBLISH_ADDRESS
@@ -44,13 +45,7 @@ from skep.client.compose.core.namespace import DEFAULT_NETWORK, PREDEFINED_NETWO
 from skep.client.compose.core.ports import convert_ports, list_publish_addresses
 from skep.client.compose.core.report import Report
 from skep.client.compose.core.values import Section
-from skep.process.times import MINUTE_NS, SECOND_NS
-
-START_PERIOD_NS: Final = 5 * MINUTE_NS
-"""The default start period of a health check, which is half the default deploy deadline.
-
-It is long because Compose, unlike a swarm, never stops unhealthy containers.
-"""
+from skep.process.times import SECOND_NS
 
 _START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
 _SERVER_LABELS: Final = (AUTOSCALING.prefix, HTTP.prefix, ROLLOUTS.prefix)

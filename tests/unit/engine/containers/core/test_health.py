@@ -16,7 +16,9 @@ from engine.containers.core.health import (
     next_probe_delay_ns,
     timeout_message,
     truncate_output,
+    with_first_start_pace,
 )
+from skep.api.first_starts import FIRST_START_LABEL, START_PERIOD_NS
 from skep.api.types.containers import ContainerConfig, HealthConfig
 
 SECOND = 1_000_000_000
@@ -146,3 +148,22 @@ def test_early_probes_slow_down_to_the_start_interval() -> None:
     delays = [next_probe_delay_ns(HealthState(), probe, s * SECOND) for s in (0, 2, 30, 60)]
 
     assert delays == [SECOND // 10, SECOND, 5 * SECOND, 30 * SECOND]
+
+
+@pytest.mark.parametrize(
+    ("is_new", "settings", "delay_s"),
+    [
+        (True, {}, 30),
+        (True, {"Interval": 3600 * SECOND}, 120),
+        (True, {"StartInterval": SECOND}, 1),
+        (True, {"StartPeriod": 60 * SECOND}, 5),
+        (False, {}, 5),
+    ],
+)
+def test_default_start_period_does_not_probe_new_data_early(is_new, settings, delay_s) -> None:
+    check = HealthConfig(Test=["CMD", "x"], **{"StartPeriod": START_PERIOD_NS, **settings})
+    config = ContainerConfig(Healthcheck=check, Labels={FIRST_START_LABEL: ""} if is_new else {})
+
+    probe = with_first_start_pace(build_probe(config), config)
+
+    assert next_probe_delay_ns(HealthState(), probe, 0) == delay_s * SECOND
