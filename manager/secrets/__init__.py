@@ -3,6 +3,7 @@
     routes.py                             Docker's routes, and Skep's extensions
     operations.py                         create, list, inspect, update, remove
     rotate.py  rollback.py                change the current version, or plan the change
+    revoke.py                             erases a leaked version; core/revocations.py refuses it
     queries.py                            history, usage and progress
     distribute.py                         updates services to a new version
     kinds.py                              the differences between secrets and configs
@@ -18,6 +19,7 @@ Invariants:
 - A version's data never changes. A new value is a new object, made current by `make_current`.
 - A rotation and the resulting service updates are committed in one transaction.
 - The leader removes no version that a task, a previous spec or a revision refers to.
+  A revocation first points previous specs and revisions to the newest version.
 - No error, event or log line contains a value, a part of it, or its hash.
 
 To add a source (see tests/unit/manager/secrets/test_sources.py for a small example):

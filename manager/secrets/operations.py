@@ -18,6 +18,9 @@ from manager.gateway.core.maintenance import list_page_configs
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, keeps_value
 from manager.secrets.core.label_references import find_label_referrers
+from manager.secrets.core.revocations import (
+    reject_revoked_data,
+)
 from manager.secrets.core.validate import check_older_versions, check_relabelling
 from manager.secrets.core.versions import create_first_version, make_current, remove_version
 from manager.secrets.distribute import check_gateway_tls_use, distribute_version
@@ -27,6 +30,7 @@ from manager.state.core.secret_references import references_any
 from manager.state.core.transaction import Transaction
 from manager.state.listing import NameFilters, select_rows
 from manager.state.objects.config import Config
+from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import get_level
@@ -69,6 +73,8 @@ async def create_object(
     def change(tx: Transaction) -> None:
         if env.rights is UNRESTRICTED:
             check_older_versions(tx, spec)
+            if isinstance(spec, SecretSpec):  # for other users, admission first chooses the owner
+                reject_revoked_data(tx, get_owner(created), spec.Data)
         check_gateway_tls_use(tx, create_first_version(tx, kind.table, created, author))
 
     await env.store.update(change)

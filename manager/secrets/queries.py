@@ -10,13 +10,20 @@ from msgspec.structs import replace
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import get_expiry
 from manager.secrets.core.progress import assess_rotation
+from manager.secrets.core.revocations import (
+    list_revocations,
+)
 from manager.secrets.core.sync_problems import describe_current_problem
 from manager.secrets.core.usage import collect_label_uses, list_consumers, list_uses
 from manager.secrets.core.versions import list_retaining_referrers
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import (
     T,
+    get_last_number,
     get_original_name,
     is_older_version,
     list_versions,
@@ -60,7 +67,28 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
                 if n not in consumers[version.id]
             ],
         )
+    if isinstance(newest := versions[-1], Secret):
+        entries += _list_revoked_entries(view, newest, {entry.Version for entry in entries})
     return sorted(entries, key=lambda entry: -entry.Version)
+
+
+def _list_revoked_entries(view: View, secret: Secret, numbers: set[int]) -> list[HistoryEntry]:
+    return [
+        HistoryEntry(
+            Version=record.number,
+            ID=revocation.id,
+            CreatedAt=to_api_time(record.created_ns),
+            Author=record.author,
+            Cause=record.cause,
+            RestoredVersion=record.restored_number,
+            IsRevoked=True,
+        )
+        for revocation in list_revocations(view, get_owner(secret))
+        if revocation.name == get_original_name(secret)
+        for record in revocation.records
+        # A new secret with the name of a removed one counts from 1 again.
+        if record.number not in numbers and record.number <= get_last_number([secret])
+    ]
 
 
 def list_usage(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list[VersionUse]:
@@ -94,7 +122,7 @@ def inspect_rotation(
     )
 
 
-def resolve_versions(view: View, kind: SecretOrConfigKind[T], ref: str) -> list[T]:
+def resolve_versions(view: View | Transaction, kind: SecretOrConfigKind[T], ref: str) -> list[T]:
     """Return all versions of a secret or config, even if its current version has been removed."""
     rows = view.rows(kind.table)
     if rows.find(name=ref) is None and (older := list_versions(rows, ref)):

@@ -14,14 +14,18 @@ from manager.orchestrator.core.reload_planning import is_reload
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import has_expiry_date, inherit_labels
+from manager.secrets.core.revocations import (
+    reject_revoked_data,
+)
 from manager.secrets.core.usage import is_active
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.kinds import SecretOrConfigKind
+from manager.secrets.kinds import SECRET, SecretOrConfigKind
 from manager.secrets.sources import Rotation, find_source
 from manager.state.core.query import Rows
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import (
@@ -32,11 +36,20 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.refs import resolve
 from skep.api.access.principal import Principal
+from skep.api.env_files import replace_variable
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
 from skep.api.labels.change_mode import get_change_signal
+from skep.api.labels.secret_variables import to_variable_value
 from skep.api.labels.table.secrets import EXPIRES
-from skep.api.types.contents import Cause, PlannedUpdate, RotateResponse, RotationPlan, UpdateAction
+from skep.api.types.contents import (
+    Cause,
+    ContentVersion,
+    PlannedUpdate,
+    RotateResponse,
+    RotationPlan,
+    UpdateAction,
+)
 
 
 async def rotate_secret_or_config(
@@ -92,6 +105,37 @@ async def prepare_rotation(
     return change
 
 
+def prepare_variable_rotation(
+    ref: str, variable: str, value: ContentVersion, author: str
+) -> Rotation:
+    """Return the transaction function that changes one variable of an env-file secret.
+
+    It reads the other variables in the transaction, so that it undoes no concurrent change.
+    """
+
+    def change(tx: Transaction) -> RotateResponse:
+        newest = resolve_newest(SECRET, tx.secrets, ref)
+        try:
+            data = _with_variable(newest, variable, value.Data or b"")
+        except InvalidArgument as error:
+            raise InvalidArgument(
+                f"cannot change the variable in secret {get_original_name(newest)}: {error.message}"
+            ) from None
+        return _store_version(
+            tx, SECRET, ref, data, author=author, cause=Cause.ROTATED, expires=value.Expires
+        )
+
+    return change
+
+
+def _with_variable(secret: Secret, variable: str, content: bytes) -> bytes:
+    if find_source(secret.spec) or (secret.spec.Templating and secret.spec.Templating.Name):
+        raise InvalidArgument("a driver or a template supplies its content")
+    if not (value := to_variable_value(variable, content)):
+        raise InvalidArgument("the new value is empty")
+    return replace_variable(secret.spec.Data, variable, value)
+
+
 def resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
     """Return the current version of `ref`, or `ref`'s own version if there is no current one."""
     requested = resolve(kind.table, rows, ref)
@@ -131,6 +175,8 @@ def _store_version(
     new_labels.pop(VERSION_OF_LABEL, None)
     spec = replace(newest.spec, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
+    if isinstance(newest, Secret) and newest.spec.Name != name:  # it has no current version
+        reject_revoked_data(tx, get_owner(newest), data)
     if is_unchanged:
         current = newest if spec == newest.spec else rows.update(replace(newest, spec=spec))
     else:
@@ -174,6 +220,13 @@ async def plan_rotation(
 ) -> RotationPlan:
     """Return the effects of a rotation, and change nothing. Raises if the rotation would fail."""
     rotate = await prepare_rotation(env, kind, ref, data, "", expires=expires)
+    return await simulate_rotation(env, kind, rotate)
+
+
+async def simulate_rotation(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], rotate: Rotation
+) -> RotationPlan:
+    """Return the effects of a prepared rotation, and change nothing."""
 
     def change(tx: Transaction) -> RotationPlan:
         response = rotate(tx)

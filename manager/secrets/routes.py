@@ -19,8 +19,14 @@ from manager.secrets.operations import (
     update_secret_or_config,
 )
 from manager.secrets.queries import inspect_rotation, list_all_usage, list_history, list_usage
+from manager.secrets.revoke import revoke_version
 from manager.secrets.rollback import roll_back_secret_or_config
-from manager.secrets.rotate import plan_rotation, rotate_secret_or_config
+from manager.secrets.rotate import (
+    plan_rotation,
+    prepare_variable_rotation,
+    rotate_secret_or_config,
+    simulate_rotation,
+)
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page
@@ -30,6 +36,8 @@ from skep.api.types.configs import Config
 from skep.api.types.contents import (
     ContentVersion,
     HistoryEntry,
+    RevokeRequest,
+    RevokeResponse,
     RollbackRequest,
     RotateResponse,
     RotationPlan,
@@ -142,6 +150,33 @@ def _add_version_routes(kind: SecretOrConfigKind[Any]) -> None:
         return JsonResponse(
             await roll_back_secret_or_config(env, kind, ref, rollback.To, principal)
         )
+
+
+# Separate routes: an older leader would ignore a new field, and replace the whole file.
+@router.post("/secrets/{ref}/variables/{variable}/rotate", openapi_extra=describe(RotateResponse))
+async def post_variable_rotate(
+    ref: str, variable: str, env: Cluster, request: Request, value: _PlanBody
+) -> JsonResponse:
+    """Create a new version of a `.env` secret in which one variable has another value."""
+    rotation = prepare_variable_rotation(ref, variable, value, get_principal(request.scope).author)
+    return JsonResponse(await env.store.update(rotation))
+
+
+@router.post("/secrets/{ref}/variables/{variable}/plan", openapi_extra=describe(RotationPlan))
+async def post_variable_plan(
+    ref: str, variable: str, env: Cluster, value: _PlanBody
+) -> JsonResponse:
+    """Validate the rotation of one variable and show its effects, without changing anything."""
+    rotation = prepare_variable_rotation(ref, variable, value, "")
+    return JsonResponse(await simulate_rotation(env, SECRET, rotation))
+
+
+@router.post("/secrets/{ref}/revoke", openapi_extra=describe(RevokeResponse))
+async def post_revoke(
+    ref: str, env: Cluster, revoke: Annotated[RevokeRequest, body(RevokeRequest)]
+) -> JsonResponse:
+    """Erase an older version, and refuse its value from now on: 409 while it is in use."""
+    return JsonResponse(await revoke_version(env, ref, revoke.Version))
 
 
 _add_routes(SECRET, Secret)

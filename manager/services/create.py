@@ -14,6 +14,9 @@ from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.spec_versions import keep_count
 from manager.secrets.core.expiry import describe_expired_references
+from manager.secrets.core.revocations import (
+    reject_revoked_variables,
+)
 from manager.services.core.backup_admission import review_service_backups
 from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
@@ -74,6 +77,8 @@ async def create_service(
     def change(tx: Transaction) -> list[str]:
         admission_warnings = add_service(tx, service_id, spec, registry_auth, principal.author)
         stored = tx.services.require(service_id).spec
+        if env.rights is UNRESTRICTED:  # for other users, admission first chooses the owner
+            reject_revoked_variables(tx, stored.Labels.get(NAMESPACE_LABEL, ""), stored)
         return [
             *admission_warnings,
             *list_create_warnings(tx, tx.services.require(service_id)),

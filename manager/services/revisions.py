@@ -17,6 +17,9 @@ from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import record_service_change, supersede_rollout
 from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.operations import StaleRollout, inspect_rollout, resolve_rollout
+from manager.secrets.core.revocations import (
+    reject_revoked_variables,
+)
 from manager.services.core.spec_diff import diff_revisions
 from manager.services.preauthorization import admit_image
 from manager.services.references import check_image_exists, check_ports, check_references
@@ -28,6 +31,7 @@ from manager.services.update import (
 from manager.state.core.query import View
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Revision, Service
 from manager.state.queries.revisions import record_revision, revisions_of
@@ -189,6 +193,7 @@ def with_revision_spec(
         spec = with_current_variables(tx, service, spec, has_served=False)
     check_image_exists(tx, service, spec)
     check_references(tx, spec)
+    reject_revoked_variables(tx, get_owner(service), spec, service.spec)
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)
     return replace(with_new_spec(service, spec, tx.now_ns), registry_auth=revision.registry_auth)

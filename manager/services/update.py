@@ -49,6 +49,9 @@ from manager.rollouts.core.changes import abort, record_service_change
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import describe_expired_references
+from manager.secrets.core.revocations import (
+    reject_revoked_variables,
+)
 from manager.services.core.backup_admission import review_service_backups
 from manager.services.core.services import check_service_spec
 from manager.services.core.spec_diff import is_same_release
@@ -231,6 +234,7 @@ def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> l
     """Reject a spec that cannot replace a service's spec in this cluster; return warnings."""
     _check_immutable_fields(service.spec, spec)
     check_references(tx, spec)
+    reject_revoked_variables(tx, get_owner(service), spec, service.spec)
     check_ports(tx, spec, service.id)
     return check_certificate(tx, spec, service)
 
@@ -283,6 +287,7 @@ async def roll_back_service(
         previous = find_rollback_spec(tx, service, is_manual=True)
         check_image_exists(tx, service, previous)
         check_references(tx, previous)
+        reject_revoked_variables(tx, get_owner(service), previous, service.spec)
         check_ports(tx, previous, service.id)
         check_certificate(tx, previous, service)
         rolled_back = _with_previous_spec(service, image.pin(previous), tx.now_ns)

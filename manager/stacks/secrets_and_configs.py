@@ -9,6 +9,9 @@ from msgspec.structs import replace
 
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.label_references import check_new_version
+from manager.secrets.core.revocations import (
+    reject_revoked_data,
+)
 from manager.secrets.core.validate import check_older_versions
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import check_gateway_tls_use
@@ -54,6 +57,8 @@ def put_secret_or_config(changeset: Changeset, kind: SecretOrConfigKind[Any], sp
         spec = replace(spec, Data=current.spec.Data)
     elif isinstance(current, Secret) and isinstance(spec, SecretSpec):
         spec = keep_rotated_value(changeset, current, spec)
+    if current is None and isinstance(spec, SecretSpec):
+        reject_revoked_data(changeset.tx, changeset.stack, spec.Data)
     kind.check(spec)
     check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]

@@ -33,6 +33,8 @@ _ESCAPES: Final = {
     r"\a": "\a", r"\b": "\b", r"\f": "\f", r"\n": "\n", r"\r": "\r", r"\t": "\t", r"\v": "\v",
     r"\"": '"', "\\\\": "\\", r"\$": "$$",
 }  # fmt: skip
+_BARE_VALUE: Final = re.compile(r"[\w.,:/@%+=-]+", re.ASCII)
+_QUOTING: Final = str.maketrans({"\\": r"\\", '"': r"\"", "$": r"\$", "\n": r"\n", "\r": r"\r"})
 _REFERENCE: Final = re.compile(
     r"\$(?:\$|(?P<bare>[_a-zA-Z]\w*)|\{(?:(?P<name>[_a-zA-Z]\w*)(?:(?P<operator>:?-)"
     r"(?P<default>[^${}]*))?\})?)",
@@ -104,6 +106,26 @@ def parse_env_secret(content: bytes) -> dict[str, str]:
     if not variables:
         raise InvalidArgument("it has no variables")
     return variables
+
+
+def replace_variable(content: bytes, name: str, value: str) -> bytes:
+    """Return a secret, as UTF-8, with another value for one variable. Errors: InvalidArgument."""
+    variables, text = parse_env_secret(content), decode_text(content)
+    if name not in variables:  # after a typo, the old credential would stay in use
+        raise InvalidArgument("it has no such variable: to add one, rotate the whole file")
+    if variables[name] == value:
+        return content
+    if text.lstrip().startswith("{"):
+        fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
+        return msgspec.json.encode({**fields, name: value})
+    written = value if _BARE_VALUE.fullmatch(value) else f'"{value.translate(_QUOTING)}"'
+    parts, position = [], 0
+    for assignment, source in _iter_with_sources(text):
+        start = _match_end(_BLANK, text, position)
+        head = source[: _match_end(_ASSIGNMENT, source, 0)]
+        parts += [text[position:start], head + written if assignment.name == name else source]
+        position = start + len(source)
+    return "".join([*parts, text[position:]]).encode()
 
 
 def _match_end(pattern: re.Pattern[str], text: str, position: int) -> int:

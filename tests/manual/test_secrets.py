@@ -106,6 +106,33 @@ def test_older_versions_are_removed_by_the_label_or_by_the_user(manager: Host) -
     manager.skep("cluster", "label", "skep.keep-versions=10")
 
 
+def test_key_in_a_file_is_masked_rotated_alone_and_revoked_on_its_node(manager: Host) -> None:
+    manager.docker("secret", "create", "shop_settings", "-", stdin=b"STRIPE_KEY=leaked\nMODE=a\n")
+    check = "--health-cmd=. /run/secrets/shop_settings; echo is $STRIPE_KEY"
+    flags = ("--secret=shop_settings", "--label=skep.secrets.change-mode=none", check)
+    timing = ("--health-interval=300ms", "--update-monitor=1s", "--stop-grace-period=1s")
+    place = "--constraint=node.hostname==host0"
+    create_service(manager, "web", *flags, *timing, place, "busybox", "sleep", "1000")
+    wait_for_tasks(manager, "web", 1)
+    [task] = running_tasks(manager, "web")
+    container = task["Status"]["ContainerStatus"]["ContainerID"]
+    (shell.home(manager) / "new-key.txt").write_text("fresh\n")
+
+    output = shell.run(manager, example("use-secrets.md", "revoke"))
+
+    assert "Version 1 of shop_settings is revoked." in output
+    read_all = ("exec", container, "sh", "-c", "cat /run/secrets/..[0-9]*/shop_settings")
+    wait_until(
+        lambda: manager.docker(*read_all, check=False).stdout == "STRIPE_KEY=fresh\nMODE=a\n",
+        "the removal of the previous files",
+    )
+    health = manager.get(f"/containers/{container}/json")["State"]["Health"]
+    assert {result["Output"] for result in health["Log"]} == {"is [secret]\n"}
+    again = "echo leaked | skep secret rotate --dry-run --variable STRIPE_KEY shop_settings -"
+    assert "STRIPE_KEY was revoked" in shell.run(manager, again, exit_code=1)
+    assert "1 (revoked)" in manager.skep("secret", "history", "shop_settings")
+
+
 # Change without a restart
 
 

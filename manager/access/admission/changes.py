@@ -29,7 +29,7 @@ from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
-from manager.state.objects.secret import SyncProblem
+from manager.state.objects.secret import Revocation, SyncProblem
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
@@ -183,6 +183,11 @@ def _admit_sync_problem(review: Review, old: SyncProblem | None, new: SyncProble
         review.rights.require("update", "secret", get_owner(problem), problem.secret_name)
 
 
+def _admit_revocation(review: Review, old: Revocation | None, new: Revocation | None) -> None:
+    for revocation in filter(None, (old, new)):
+        review.rights.require("delete", "secret", revocation.owner, revocation.name)
+
+
 def _admit_service_child(
     review: Review, old: Revision | Rollout | Task | None, new: Revision | Rollout | Task | None
 ) -> None:
@@ -202,6 +207,7 @@ _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "secret": admit_secret_or_config,
     "config": admit_secret_or_config,
     "sync_problem": _admit_sync_problem,
+    "revocation": _admit_revocation,
     "service": admit_service,
     "claim": _admit_claim,
     "volume_operation": _admit_volume_operation,

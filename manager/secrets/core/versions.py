@@ -19,6 +19,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.secrets.core.revocations import (
+    reject_revoked_data,
+)
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
 from manager.secrets.core.variables import list_replaced_values, list_secret_values, parse_or_empty
 from manager.state.core.additions import FIELDS
@@ -26,6 +29,7 @@ from manager.state.core.query import Rows, View
 from manager.state.core.tables import Table
 from manager.state.core.transaction import Transaction
 from manager.state.core.value_digests import compute_digest
+from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import RemovedValue, Secret, VersionRecord
 from manager.state.queries.secret_versions import (
     VERSION_OF_LABEL,
@@ -65,11 +69,13 @@ def make_current(
     """Make a new object or an older version current, with `labels` and the next version number.
 
     The previously current version is retired, and a new object inherits its owner.
-    Services are not updated.
+    Services are not updated. Errors: Conflict if a revoked value would replace a version.
     """
     rows, name = tx.rows(table), get_original_name(version)
     if (current := rows.find(name=name)) is not None:
         name = current.spec.Name
+        if isinstance(version, Secret):
+            reject_revoked_data(tx, get_owner(current), version.spec.Data)
         retire_version(tx, table, current)
     last_number = _backfill_numbers(tx, table, name)
     version = rows.get(version.id) or replace(version, records=[], owner=_find_owner(rows, name))

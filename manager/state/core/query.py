@@ -26,6 +26,7 @@ from manager.state.core.tables import (
     NODES,
     RESOURCES,
     REVISIONS,
+    REVOCATIONS,
     ROLLOUTS,
     SECRETS,
     SERVICES,
@@ -188,6 +189,7 @@ class View:
     tasks = _RowsAttribute(TASKS)
     networks = _RowsAttribute(NETWORKS)
     secrets = _RowsAttribute(SECRETS)
+    revocations = _RowsAttribute(REVOCATIONS)
     configs = _RowsAttribute(CONFIGS)
     volumes = _RowsAttribute(VOLUMES)
     claims = _RowsAttribute(CLAIMS)

@@ -33,7 +33,7 @@ from manager.state.objects.node import Node, NodeVolume, VolumeInventory, intern
 from manager.state.objects.owners import get_owner
 from manager.state.objects.resource import Extension, Resource
 from manager.state.objects.rollout import Rollout
-from manager.state.objects.secret import Secret, SyncProblem
+from manager.state.objects.secret import Revocation, Secret, SyncProblem
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import StackRevision
@@ -486,6 +486,7 @@ SIGNING_KEYS: Table[SigningKey] = Table("signing_key", SigningKey, {})
 SYNC_PROBLEMS: Table[SyncProblem] = Table(
     "sync_problem", SyncProblem, {"stack": _attribute_index("stack")}
 )
+REVOCATIONS: Table[Revocation] = Table("revocation", Revocation, {})
 ACCESS_SETTINGS: Table[AccessSettings] = Table("access_settings", AccessSettings, {})
 USERS: Table[StoredUser] = Table(
     "user",
@@ -511,6 +512,6 @@ TABLES: Mapping[str, Table[Any]] = {
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
         NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
-        VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES, ALERT_QUEUES,
+        VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES, ALERT_QUEUES, REVOCATIONS,
     )
 }  # fmt: skip

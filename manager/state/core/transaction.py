@@ -34,6 +34,7 @@ from manager.state.core.tables import (
     NODES,
     RESOURCES,
     REVISIONS,
+    REVOCATIONS,
     ROLLOUTS,
     SECRETS,
     SERVICES,
@@ -183,6 +184,7 @@ class Transaction:
     tasks = _EditableRowsAttribute(TASKS)
     networks = _EditableRowsAttribute(NETWORKS)
     secrets = _EditableRowsAttribute(SECRETS)
+    revocations = _EditableRowsAttribute(REVOCATIONS)
     configs = _EditableRowsAttribute(CONFIGS)
     volumes = _EditableRowsAttribute(VOLUMES)
     claims = _EditableRowsAttribute(CLAIMS)

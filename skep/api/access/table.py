@@ -55,6 +55,8 @@ _IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
 _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of volumes")
 _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
 _DATA_OWNERS: Final = MinRelease("0.5.0", "removals of volumes and changes of snapshots")
+_REVOCATIONS: Final = MinRelease("0.5.0", "revocations of secrets")
+_SINGLE_VARIABLES: Final = MinRelease("0.5.0", "rotations of one variable")
 _KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
 _WIREGUARD: Final = MinRelease("0.4.0", "WireGuard settings")
 _TLS_PORTS: Final = MinRelease("0.4.0", "new CAs for the TLS port")
@@ -235,6 +237,9 @@ SKEP_OPERATIONS: Final = (
     Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER, level=TARGET, since=_VERSIONS),
     Operation("SecretPlan", "POST /secrets/{id}/plan", "update", "secret", LEADER, level=TARGET, since=_VERSION_ROLLBACKS),
     Operation("SecretRollback", "POST /secrets/{id}/rollback", "update", "secret", LEADER, level=TARGET, since=_VERSION_ROLLBACKS),
+    Operation("SecretVariableRotate", "POST /secrets/{id}/variables/{variable}/rotate", "update", "secret", LEADER, level=TARGET, since=_SINGLE_VARIABLES),
+    Operation("SecretVariablePlan", "POST /secrets/{id}/variables/{variable}/plan", "update", "secret", LEADER, level=TARGET, since=_SINGLE_VARIABLES),
+    Operation("SecretRevoke", "POST /secrets/{id}/revoke", "delete", "secret", LEADER, level=TARGET, accepts_removed=True, since=_REVOCATIONS),
     Operation("SecretRotation", "GET /secrets/{id}/rotation", "inspect", "secret", MANAGER, level=TARGET),
     Operation("SecretVersions", "GET /secrets/{id}/versions", "inspect", "secret", MANAGER, level=TARGET, accepts_removed=True),
     Operation("SecretUsage", "GET /secrets/{id}/usage", "inspect", "secret", MANAGER, level=TARGET, accepts_removed=True),

@@ -53,6 +53,26 @@ class RollbackRequest(Struct, frozen=True, kw_only=True):
     To: int = 0
 
 
+class RevokeRequest(Struct, frozen=True, kw_only=True):
+    """A request to revoke the version with this number."""
+
+    Version: int
+
+
+class RevokedVersion(Struct, frozen=True):
+    """A version that a revocation has erased."""
+
+    Name: str
+    Version: int
+
+
+class RevokeResponse(Struct, frozen=True, kw_only=True):
+    """The result of a revocation. Erased is empty if the version was already revoked."""
+
+    Erased: list[RevokedVersion] = []
+    Warnings: list[str] = []
+
+
 class UpdateAction(StrEnum):
     """How a new version is applied to a service."""
 
@@ -133,6 +153,7 @@ class HistoryEntry(Struct, frozen=True, kw_only=True):
     Cause: Cause
     RestoredVersion: int = 0
     IsCurrent: bool = False
+    IsRevoked: bool = False
     UsedBy: list[str] = []
     KeptFor: list[str] = []
     SyncProblem: str = ""

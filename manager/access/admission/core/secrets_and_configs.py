@@ -24,6 +24,9 @@ from manager.access.admission.core.services import require_existing_entitlements
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.maintenance import list_page_configs
 from manager.secrets.core.label_references import list_referring_services, parse_secret_names
+from manager.secrets.core.revocations import (
+    reject_revoked_data,
+)
 from manager.secrets.core.usage import list_services_using
 from manager.state.core.secret_references import references_any
 from manager.state.core.tables import CONFIGS, SECRETS, SERVICES, Table
@@ -87,6 +90,8 @@ def _admit_creation(review: Review, table: Table[Any], kind: Resource, new: Secr
         raise _build_version_label_error(review, kind, get_original_name(new))
     stack = _choose_version_owner(review, table, kind, new)
     _admit_spec(review, table, kind, stack, new)
+    if isinstance(new, Secret):
+        reject_revoked_data(review.tx, stack, new.spec.Data)
     store_owner(review, table, new, stack)
 
 

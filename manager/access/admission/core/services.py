@@ -25,6 +25,9 @@ from manager.access.admission.core.quota import (
 )
 from manager.access.admission.core.references import check_references
 from manager.access.admission.core.review import Review
+from manager.secrets.core.revocations import (
+    reject_revoked_variables,
+)
 from manager.state.core.service_spec import with_defaults
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.objects.owners import get_owner
@@ -54,6 +57,7 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
         stack = choose_new_owner(review, "service", new)
         _check_claims(review, stack, new)
         _admit_spec(review, stack, None, new)
+        reject_revoked_variables(review.tx, stack, new.spec)
         review.service_ids.add(new.id)
         return
     stack, name = get_owner(old), old.spec.Name

@@ -6,6 +6,7 @@ Both change the current version, and can wait until the services that use it are
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 from collections.abc import Sequence
 from contextlib import redirect_stdout
@@ -29,7 +30,7 @@ from skep.api.types.contents import (
     ServiceRotation,
     UpdateAction,
 )
-from skep.client.command import Command
+from skep.client.command import Command, UsageError
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.connection.node import is_change_disabled
 from skep.client.exit_codes import ExitCode
@@ -83,21 +84,32 @@ def _add_rotate_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
         metavar="WHEN",
         help="set the label skep.expires: a date (2030-01-31), a duration (90d) or never",
     )
+    parser.set_defaults(variable=None)
+    if kind == "secret":
+        parser.add_argument(
+            "--variable",
+            metavar="NAME",
+            help="change only this variable of a .env secret; FILE has its value",
+        )
 
 
 def _rotate(kind: str, args: argparse.Namespace) -> int:
+    target = [f"{kind}s", args.name]
+    if args.variable is not None:
+        # The name becomes part of a path, which is logged, so NAME=VALUE must not be sent.
+        if args.file is None or not re.fullmatch(r"\w[\w.\[\]-]*", args.variable):
+            raise UsageError("--variable takes only a name: give the value as FILE, or - for stdin")
+        target += ["variables", args.variable]
     api = connect(args)
     data = None if args.file is None else read_content(args.file)
     body = ContentVersion(Data=data, Expires=args.expires)
     if args.dry_run:
-        _print_plan(
-            args, api.post(api_path(f"{kind}s", args.name, "plan"), RotationPlan, body=body)
-        )
+        _print_plan(args, api.post(api_path(*target, "plan"), RotationPlan, body=body))
         return ExitCode.OK
     # Probe for support first: release 0.2 would only return a confusing "empty content" error.
     if args.file is None:
         api.call("GET", api_path(f"{kind}s", args.name, "versions"))
-    result = api.post(api_path(f"{kind}s", args.name, "rotate"), RotateResponse, body=body)
+    result = api.post(api_path(*target, "rotate"), RotateResponse, body=body)
     if args.expires and not result.Version:
         print_warning("--expires was ignored, because the leader runs a release before 0.3.0")
     outcome = "already has this content" if result.Unchanged else "has a new version"
@@ -112,14 +124,15 @@ def _add_rollback_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
     _add_common_arguments(kind, parser)
     parser.add_argument(
         "--to",
-        type=_parse_version,
+        type=parse_version,
         default=0,
         metavar="VERSION",
         help=f"a number from `skep {kind} history`; by default the version before the current one",
     )
 
 
-def _parse_version(text: str) -> int:
+def parse_version(text: str) -> int:
+    """Parse the number of a version in an argument."""
     if not text.isdecimal() or not 0 < int(text) < 2**63:
         raise argparse.ArgumentTypeError(f"{text!r} is not the number of a version")
     return int(text)
@@ -285,6 +298,7 @@ SECRET = _define_rotate(
     "skep secret rotate db-password password.txt",
     "openssl rand -hex 32 | skep secret rotate session-key -",
     "skep secret rotate --dry-run db-password password.txt",
+    "skep secret rotate --variable STRIPE_KEY shop_settings key.txt",
 )
 CONFIG = _define_rotate("config", "", "skep config rotate nginx-conf nginx.conf")
 SECRET_ROLLBACK = _define_rollback("secret", "db-password")

@@ -32,7 +32,7 @@ def _show_history(kind: str, args: argparse.Namespace) -> None:
 
 def _format_entry(entry: HistoryEntry) -> Sequence[str]:
     return (
-        _format_number(entry),
+        _format_number(entry) + (" (revoked)" if entry.IsRevoked else ""),
         short_id(entry.ID),
         format_time(entry.CreatedAt),
         format_time(entry.ExpiresAt) if entry.ExpiresAt else "-",

@@ -78,6 +78,8 @@ BODY_TYPES: Final[dict[str, type]] = {
     "SecretPlan": ContentVersion,
     "SecretRotate": ContentVersion,
     "SecretUpdate": SecretSpec,
+    "SecretVariablePlan": ContentVersion,
+    "SecretVariableRotate": ContentVersion,
     "ServiceCreate": ServiceSpec,
     "ServiceUpdate": ServiceSpec,
     "StackDeploy": StackDeployRequest,

@@ -46,7 +46,7 @@ from manager.state.objects.node import (
 )
 from manager.state.objects.resource import Extension, Resource
 from manager.state.objects.rollout import Rollout, Step
-from manager.state.objects.secret import Secret, SyncProblem, VersionRecord
+from manager.state.objects.secret import Revocation, Secret, SyncProblem, VersionRecord
 from manager.state.objects.service import ImageCheck, Revision
 from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import SavedService, StackRevision, StackSnapshot
@@ -167,6 +167,8 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.alert_queues.create(AlertQueue(id="swarm", alerts=[alert], batch=batch, batches_ns=[1]))
         cleanups = [Cleanup(node_id="n1", volume="data")]
         tx.volume_operations.create(VolumeOperation(id="vo1", volumes=["data"], cleanups=cleanups))
+    if schema >= 5:
+        tx.revocations.create(Revocation(id="rv1", name="key", records=[record], digests=[b"d"]))
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )
