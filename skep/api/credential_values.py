@@ -7,6 +7,7 @@ from typing import Final
 
 from skep.api.field_changes import is_credential_name
 
+_MAX_EMBEDDED: Final = 20
 _EMBEDDED: Final = re.compile(
     r"://[^:/@\s]{0,200}:([^@\s]{1,500})@"
     r"|(?:password|passwd|pwd|secret|token|(?:api|access|account)_?key)=[\"']?([^\s;&,\"']+)",
@@ -49,7 +50,7 @@ def is_setting(name: str, value: str) -> bool:
 def locate_credentials(name: str, value: str) -> list[tuple[int, int]]:
     """Return the spans of the passwords inside a value, or of a value that is a credential."""
     if spans := [match.span(1 if match[1] else 2) for match in _EMBEDDED.finditer(value)]:
-        return spans
+        return spans if len(spans) <= _MAX_EMBEDDED else [(0, len(value))]
     if is_setting(name, value):
         return []
     # An address such as TOKEN_URL is no credential, unless it has a random part.

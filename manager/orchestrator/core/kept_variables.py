@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
+from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -28,6 +29,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
 
 MAX_FORMER_CREDENTIALS: Final = 500
+_MAX_COPIES: Final = 100
 _CONTEXT_LENGTH: Final = 8
 _URL_LOGIN: Final = re.compile(r"://(?P<user>[^:/@\s]{0,200}):[^@\s]{1,500}@(?P<host>[^/:\s]*)")
 _PASSWORD_SUFFIX: Final = re.compile(r"(?:PASS(?:WORD|WD)?|PWD?|SECRET|TOKEN|KEY)$")
@@ -155,8 +157,9 @@ class CredentialHistory:
             return words
         text, present_text = "\0".join(words), "\0".join(present)
         for old, new in self._changes:
+            matches = re.finditer(rf"{re.escape(old)}(?!\w)", text) if old in text else ()
             # A password such as `postgres` is also a word, so the present text must confirm it.
-            for match in reversed([*re.finditer(rf"{re.escape(old)}(?!\w)", text)]):
+            for match in reversed([*islice(matches, _MAX_COPIES)]):
                 before, rest = text[: match.start()], text[match.start() :]
                 is_done = rest.startswith(new) and len(new) > len(old)
                 if before and not is_done and before[-_CONTEXT_LENGTH:] + new in present_text:

@@ -11,6 +11,8 @@ from manager.stacks.core.history import KEPT_REVISIONS
 from manager.stacks.rollback import plan_rollback
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
+from skep.api.labels.table.rollouts import AUTO_ROLLBACK
+from skep.api.types.containers import Mount
 from skep.api.types.stacks import DeployState as S
 from skep.api.types.stacks import StackDefaults, StackRollbackRequest
 from tests.stateful.invariants import live_tasks
@@ -148,6 +150,28 @@ def test_old_checkout_is_recognized_after_its_revision_is_deleted(shop):
 
     with pytest.raises(SkepError, match="a replaced credential returns in URL"):
         shop.start(stack(app("v1", OLD)))
+
+
+def test_rollback_by_a_watch_period_keeps_the_password(shop):
+    labels = {AUTO_ROLLBACK.name: "10m"}
+    shop.deploy(stack(app("v1", OLD, labels=labels)))
+    assert shop.deploy(stack(app("v2", NEW, labels=labels))) is S.DEPLOYED
+
+    shop.plan_crashes("v2", 1)
+    shop.crash("web")
+    shop.wait(300)
+
+    assert running(shop) == ("v1", NEW)
+
+
+def test_application_with_uploads_is_not_called_a_database(shop):
+    def release(password):
+        mounts = [Mount(Type="volume", Source="shop_media", Target="/app/media")]
+        return stack(with_container(app("v1", f"POSTGRES_PASSWORD={password}"), Mounts=mounts))
+
+    shop.deploy(release("old"))
+
+    assert [h for h in shop.plan(release("new")).Hazards if h.Kind == "credential"] == []
 
 
 def with_file(text):
