@@ -22,7 +22,7 @@ class Command(Struct, frozen=True, kw_only=True):
     examples: Sequence[str]
     """Command lines for a shell."""
     run: Callable[[argparse.Namespace], int | None]
-    add_arguments: Callable[[argparse.ArgumentParser], None] | None = None
+    add_arguments: Callable[[argparse.ArgumentParser], None] = lambda _parser: None
     has_connection_flags: bool = True
     parses_own_arguments: bool = False
     """`run` gets the unparsed command line as `arguments`, including any --help."""

@@ -28,8 +28,7 @@ class CommandParser(argparse.ArgumentParser):
         super().__init__(prog=f"skep {entry.name}", add_help=False, formatter_class=formatter)
         self.command = command
         self.set_defaults(prog=self.prog)
-        if command.add_arguments is not None:
-            command.add_arguments(self)
+        command.add_arguments(self)
         self.add_argument("-h", "--help", action="help", help="show this help, and exit")
         if command.has_connection_flags:
             add_connection_flags(self)

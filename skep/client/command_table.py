@@ -33,12 +33,22 @@ class Entry(Struct, frozen=True):
         return not self.target.startswith("skep.client.") and bool(self.target)
 
 
+DAILY_SECTION = "In the folder of a compose file"
 # fmt: off
 # ruff: noqa: E501 - one line for each command
 SECTIONS: Mapping[str, Sequence[Entry]] = {
-    "Deploy": (
+    DAILY_SECTION: (
         Entry("init", "skep.client.commands.init:INIT", "propose health checks, a host name and backups"),
-
+        Entry("plan", "skep.client.commands.project.deploy:PLAN", "show what a deploy would change"),
+        Entry("deploy", "skep.client.commands.project.deploy:DEPLOY", "build and deploy the project, and roll back if it fails"),
+        Entry("status", "skep.client.commands.project.status:STATUS", "show the release, problems and changes in progress"),
+        Entry("ps", "skep.client.commands.project.tasks:PS", "list the tasks on all nodes"),
+        Entry("logs", "skep.client.commands.project.tasks:LOGS", "show the logs of services"),
+        Entry("exec", "skep.client.commands.services.exec:EXEC", "run a command in a running task or container"),
+        Entry("run", "skep.client.commands.services.run:RUN", "run a command in a one-off task, or start a job now"),
+        Entry("promote", "skep.client.commands.project.rollouts:PROMOTE", "advance the canaries to their next steps"),
+    ),
+    "Deploy": (
         Entry("stack", "", "plan, deploy, inspect, roll back and remove whole stacks"),
         Entry("stack plan", "skep.client.commands.stacks.deploy:PLAN", "show what a deploy would change"),
         Entry("stack deploy", "skep.client.commands.stacks.deploy:DEPLOY", "deploy a stack, wait for it, and roll it back if it fails"),
@@ -99,15 +109,12 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("dashboard", "skep.client.commands.monitoring.dashboard:DASHBOARD", "open the dashboard in a browser"),
         Entry("events", "skep.client.commands.monitoring.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
         Entry("audit", "skep.client.commands.access.audit:AUDIT", "search the audit log of changes, execs, reads and denials"),
-        Entry("status", "skep.client.commands.monitoring.status:STATUS", "show the cluster's problems and the changes in progress"),
         Entry("top", "skep.client.commands.monitoring.top:TOP", "show the resource usage and HTTP traffic of nodes, services and tasks"),
 
         Entry("gateway", "", "show HTTP routes, their certificates and their requests"),
         Entry("gateway logs", "skep.client.commands.gateway.logs:LOGS", "show the requests of all nodes, and why they were refused"),
         Entry("gateway status", "skep.client.commands.gateway.status:STATUS", "show routes, certificates and problems"),
 
-        Entry("exec", "skep.client.commands.services.exec:EXEC", "run a command in a running task or container on any node"),
-        Entry("run", "skep.client.commands.services.run:RUN", "run a command in a one-off task of a service, or start a job now"),
         Entry("port-forward", "skep.client.commands.services.port_forward:PORT_FORWARD", "forward local ports to a task on any node"),
 
         Entry("doctor", "skep.client.commands.monitoring.doctor:DOCTOR", "diagnose a node, or write an archive for a bug report"),

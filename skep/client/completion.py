@@ -9,14 +9,17 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from skep.api.access.roles import BUILT_IN_ROLES, KINDS, VERBS
 from skep.api.errors import SkepError
 from skep.client.command_line import CommandParser, find_command
 from skep.client.command_table import Entry, list_children, load_command
-from skep.client.connection.api_client import connect
+from skep.client.commands.project.lookup import fetch_stack, find_optional_project
+from skep.client.connection.api_client import connect, limit_request_timeout
 from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
+from skep.client.core.project import list_short_names
 from skep.client.docker_config import get_config_dir, list_context_names
 from skep.client.help import LABELS_TOPIC, describe_argument
 from skep.client.output.terminal import print_lines
@@ -108,11 +111,29 @@ def _complete_argument(parser: CommandParser, words: Sequence[str], current: str
         for previous, word in zip(["", *words], words, strict=False)
     )
     positionals = [action for action in parser.arguments if not action.option_strings]
-    if position < len(positionals):
-        return _complete_value(positionals[position], words, current)
-    if positionals and positionals[-1].nargs in ("*", "+"):
-        return _complete_value(positionals[-1], words, current)
-    return {}
+    if position >= len(positionals) and not (positionals and positionals[-1].nargs in ("*", "+")):
+        return {}
+    action = positionals[min(position, len(positionals) - 1)]
+    if action.metavar == "SERVICE" and parser.get_default("is_daily_verb"):
+        names = _list_project_services(parser, words)
+        # `exec` and `run`, which take one service, also take those of other stacks.
+        if action.nargs or any(name.startswith(current) for name in names):
+            return dict.fromkeys(names, "")
+    return _complete_value(action, words, current)
+
+
+def _list_project_services(parser: CommandParser, words: Sequence[str]) -> list[str]:
+    """Return the short names of a project's services; from its files, if those have all."""
+    args, _ = parser.parse_known_args([*(w for w in words if w not in ("-h", "--help")), "SERVICE"])
+    project = find_optional_project(args)
+    if project is None:
+        return []
+    names = set(project.services)
+    if not project.file or project.has_includes:
+        with suppress(SkepError), limit_request_timeout(_TIMEOUT_S):
+            if (api := connect(args)).endpoint.scheme != "ssh":
+                names.update(list_short_names(fetch_stack(api, project)))
+    return sorted(names)
 
 
 def _complete_value(action: argparse.Action, words: Sequence[str], current: str) -> Candidates:

@@ -11,7 +11,15 @@ from collections.abc import Iterable, Sequence
 
 from skep.client.command import Command, UsageError
 from skep.client.command_line import CommandParser, find_command
-from skep.client.command_table import ENTRIES, ROOT, SECTIONS, Entry, list_children, load_command
+from skep.client.command_table import (
+    DAILY_SECTION,
+    ENTRIES,
+    ROOT,
+    SECTIONS,
+    Entry,
+    list_children,
+    load_command,
+)
 from skep.client.connection.flags import VALUE_FLAGS, describe_connection_flags
 from skep.client.exit_codes import ExitCode
 
@@ -21,7 +29,7 @@ _MAX_TERM_WIDTH = 28
 # Docker's commands, keyed by the `skep` command group in which users might try them.
 _DOCKER_COMMANDS = {
     "": "attach build builder buildx commit compose container context cp create diff export "
-    "history image images import info inspect kill load login logout logs pause port ps pull push "
+    "history image images import info inspect kill load login logout pause port pull push "
     "rename restart rm rmi run save search start stats stop swarm system tag unpause update volume "
     "wait",
     "config": "inspect",
@@ -36,10 +44,30 @@ _ROOT_DESCRIPTION = (
     "deploys and operates stacks and services; use `docker` for single containers. Both reach the "
     "same daemon: `skep` follows Docker's contexts and DOCKER_HOST."
 )
+_SHORT_DESCRIPTION = "Skep runs your compose file on a cluster. Use `docker` for single containers."
+_FIRST_STEPS = ("cluster", "login", "secret", "dashboard")
 
 
-def format_group_help(group: Entry) -> str:
+def _format_short_help() -> str:
+    """Return the help of `skep` itself, which fits 24 lines of 80 columns."""
+    sections = {
+        DAILY_SECTION: SECTIONS[DAILY_SECTION],
+        "Anywhere": [ENTRIES[n] for n in _FIRST_STEPS],
+    }
+    parts = [f"Usage: skep [OPTIONS] COMMAND\n{_wrap(_SHORT_DESCRIPTION)}"]
+    for title, entries in sections.items():
+        parts.append(_format_list(title, [(e.name, e.summary) for e in entries], min_width=9))
+    parts.append(
+        "Run `skep COMMAND --help` for a command's options and examples.\n"
+        "Run `skep help --all` for all commands, and `skep help labels` for the labels."
+    )
+    return "\n\n".join(parts) + "\n"
+
+
+def format_group_help(group: Entry, *, shows_all: bool = False) -> str:
     """Return the help of a group, or of `skep` itself."""
+    if group is ROOT and not shows_all:
+        return _format_short_help()
     prog = f"skep {group.name}".rstrip()
     parts = [f"Usage: {prog} [OPTIONS] COMMAND"]
     if group is ROOT:
@@ -114,10 +142,7 @@ def explain_unknown_word(group: Entry, word: str) -> str:
     if name in ("label", LABELS_TOPIC):
         return f"unknown command `{word}`. Did you mean `skep help labels` or `skep cluster label`?"
     if word in _DOCKER_COMMANDS.get(group.name, "").split():
-        text = f"`{name}` is a command of docker, which works with Skep: run `docker {name}`"
-        if group is ROOT and word in ("ps", "logs"):
-            text += f". For tasks on all nodes, run `skep stack {word}` or `skep service {word}`"
-        return text
+        return f"`{name}` is a command of docker, which works with Skep: run `docker {name}`"
     children = list_children(group)
     nearest = difflib.get_close_matches(_DOCKER_ALIASES.get(word, word), children, n=1)
     names = (
@@ -177,6 +202,9 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="COMMAND",
         help="a command or a group; or `labels`, followed by a label's name or prefix",
     )
+    parser.add_argument(
+        "-a", "--all", action="store_true", help="list all commands and global options"
+    )
 
 
 def _print_help(args: argparse.Namespace) -> int | None:
@@ -187,7 +215,7 @@ def _print_help(args: argparse.Namespace) -> int | None:
     if not entry.target:
         if remaining:
             raise UsageError(explain_unknown_word(entry, remaining[0]))
-        sys.stdout.write(format_group_help(entry))
+        sys.stdout.write(format_group_help(entry, shows_all=args.all))
         return ExitCode.OK
     command = load_command(entry)
     if command.parses_own_arguments:
@@ -200,7 +228,7 @@ HELP = Command(
     description="Show the help of a command, or list the commands of a group. `skep help labels` "
     "explains the `skep.*` labels; it needs no cluster.",
     examples=(
-        "skep help",
+        "skep help --all",
         "skep help rollout promote",
         "skep help labels",
         "skep help labels rollout",

@@ -109,5 +109,6 @@ def _run_group(group: Entry, words: Sequence[str]) -> int:
         raise UsageError(explain_unknown_word(group, words[0]))
     # Fail if the subcommand is missing, so that a broken script does not appear to succeed.
     is_incomplete = not words and group is not ROOT
-    (sys.stderr if is_incomplete else sys.stdout).write(format_group_help(group))
+    text = format_group_help(group, shows_all="--all" in words)
+    (sys.stderr if is_incomplete else sys.stdout).write(text)
     return ExitCode.USAGE if is_incomplete else ExitCode.OK

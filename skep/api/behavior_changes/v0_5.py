@@ -310,3 +310,13 @@ MASKED_FILES: Final = _corrected(
     "is stored and shown",
     "becomes `[secret]`",
 )
+PROJECT_NAMES: Final = _gated(
+    "`skep exec web` or `skep run web` in a project's folder, if nothing else is named `web`",
+    "fails, unless `--stack` names the stack",
+    "means the project's service",
+)
+HURRIED_ROLLBACKS: Final = _stack_default(
+    "`skep stack rollback --now` during a rollback that a user has started",
+    "undoes that rollback",
+    "hurries it",
+)

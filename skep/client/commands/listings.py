@@ -82,7 +82,8 @@ def _get_filters(args: argparse.Namespace, stack: str | None) -> dict[str, list[
     return group_filters([*args.filter, *in_stack])
 
 
-def _add_task_flags(parser: argparse.ArgumentParser) -> None:
+def add_task_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags of a listing of tasks."""
     add_listing_flags("id, name, node or desired-state", parser)
     parser.add_argument("--no-trunc", action="store_true", help="show whole ids, images and errors")
     parser.add_argument("--no-resolve", action="store_true", help="show ids instead of names")
@@ -90,12 +91,12 @@ def _add_task_flags(parser: argparse.ArgumentParser) -> None:
 
 def _add_service_ps_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("services", metavar="SERVICE", nargs="+", help="a service's name or id")
-    _add_task_flags(parser)
+    add_task_flags(parser)
 
 
 def _add_stack_ps_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("stack", metavar="STACK", help="name of the stack")
-    _add_task_flags(parser)
+    add_task_flags(parser)
 
 
 def _list_service_tasks(args: argparse.Namespace) -> None:

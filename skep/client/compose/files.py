@@ -53,8 +53,9 @@ def detect_encoding(data: bytes) -> str:
 class Files:
     """Caches files by absolute path, so that a second pass can reuse data read from a pipe."""
 
-    def __init__(self, cwd: Path, stdin: BinaryIO | None) -> None:
-        self._cwd = cwd
+    def __init__(self, cwd: Path, stdin: BinaryIO | None, *, may_read_pipes: bool = True) -> None:
+        self.cwd = cwd
+        self._may_read_pipes = may_read_pipes
         self._stdin = stdin
         self._contents: dict[str, bytes] = {}
         self._documents: dict[str, list[Node]] = {}
@@ -62,7 +63,7 @@ class Files:
 
     def describe(self, path: str) -> str:
         """Return a file's name for messages: relative, if it is below the working directory."""
-        return "standard input" if path == STDIN else path.removeprefix(f"{self._cwd}{os.sep}")
+        return "standard input" if path == STDIN else path.removeprefix(f"{self.cwd}{os.sep}")
 
     def read_bytes(self, path: str, referrer: Location) -> bytes:
         """Return a file's content. `referrer` is the place that names it. Errors: ComposeError."""
@@ -86,6 +87,8 @@ class Files:
         return self._documents[path]
 
     def _read_limited(self, path: str) -> bytes:
+        if not self._may_read_pipes and (path == STDIN or not Path(path).is_file()):
+            raise ValueError("it is not a regular file")
         if path == STDIN:
             data = (self._stdin or sys.stdin.buffer).read(MAX_FILE_BYTES + 1)
         else:

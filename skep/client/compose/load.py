@@ -55,10 +55,12 @@ from skep.client.compose.core.stack_spec import (
 )
 from skep.client.compose.core.support import is_written_for_swarm, report_unsupported
 from skep.client.compose.core.values import Scope, Section, Value
+from skep.client.compose.core.yaml_nodes import Node
 from skep.client.compose.files import STDIN, Files
 from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project
 from skep.client.compose.variables import find_dotenv, load_variables
+from skep.client.core.project import ProjectOutline
 
 _DEFAULT_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDE_FILES: Final = (
@@ -99,6 +101,7 @@ def load_stack(
     profiles: Sequence[str] = (),
     cwd: Path | None = None,
     stdin: BinaryIO | None = None,
+    files: Files | None = None,
     fetch_settings: Callable[[str], StackSettings] = lambda _name: StackSettings(),
     builds_named_images: Callable[[], bool] = lambda: True,
 ) -> LoadedStack:
@@ -109,7 +112,7 @@ def load_stack(
     builds_named_images: returns whether a service that has an `image` may be built.
     """
     cwd = cwd or _get_working_directory(environment)
-    files, may_build = Files(cwd, stdin), cache(builds_named_images)
+    files, may_build = files or Files(cwd, stdin), cache(builds_named_images)
     request = _Request(paths, name, environment, env_files, profiles, cwd, files, may_build)
     settings = fetch_settings(_find_name(request))
     if not settings.Defaults.includes(COMPOSE_RULES):
@@ -148,6 +151,37 @@ def merge_project(
     report.check()
     profiles = profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
     return MergedProject(select_profiles(model, profiles)[0], paths, files)
+
+
+def open_files(environment: Mapping[str, str], *, may_read_pipes: bool) -> Files:
+    """Return an empty cache of files for the working directory."""
+    return Files(_get_working_directory(environment), None, may_read_pipes=may_read_pipes)
+
+
+def outline_project(
+    files: Files, paths: Sequence[str], environment: Mapping[str, str], env_files: Sequence[str]
+) -> ProjectOutline:
+    """Read only the names of a stack and its services, and check no more. Errors: ComposeError."""
+    report = Report(Dialect.COMPOSE)
+    report.keeps_unset_variables = True
+    request = _Request(paths, None, environment, env_files, (), files.cwd, files, lambda: True)
+    paths, scope = _find_project(request, report)
+    documents = [_get_entries(n) for path in paths for n in files.read_yaml(path, _COMMAND_LINE)]
+    services = [entry for d in documents for entry in _get_entries(d.get("services")).items()]
+    has_name = scope.variables.get("COMPOSE_PROJECT_NAME") or any("name" in d for d in documents)
+    return ProjectOutline(
+        stack=_choose_name(request, paths, scope, report),
+        file=files.describe(paths[0]),
+        is_named_after_folder=not has_name,
+        services=frozenset(name for name, _ in services),
+        optional_services=frozenset(n for n, node in services if "profiles" in _get_entries(node)),
+        has_includes=any("include" in document for document in documents),
+    )
+
+
+def _get_entries(node: Node | None) -> dict[str, Node]:
+    content = node.content if node is not None and isinstance(node.content, dict) else {}
+    return {key: value for key, (_, value) in content.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -329,6 +363,8 @@ def _choose_name(request: _Request, paths: Sequence[str], scope: Scope, report: 
             or _find_declared_name(paths, scope, request.files, report)
             or re.sub(r"[^-_a-z0-9]", "", scope.directory.name.lower()).lstrip("-_")
         )
+    if report.keeps_unset_variables and "${" in name:
+        raise ComposeError(f"the stack's name {name} needs a variable that is not set")
     if not _STACK_NAME.fullmatch(name):
         raise ComposeError(f"invalid stack name {name!r}: use letters, digits, - and _")
     return name

@@ -228,8 +228,17 @@ class ApiClient:
 
 def connect(args: argparse.Namespace) -> ApiClient:
     """Return a client for the daemon selected by the command line and Docker's settings."""
+    shared: ApiClient | None = getattr(args, "shared_client", None)
+    if shared is not None:
+        return shared
     endpoint = resolve_endpoint(args)
     return ApiClient(endpoint, build_token_headers(endpoint))
+
+
+def share_connection(args: argparse.Namespace) -> ApiClient:
+    """Return a client that `connect` will return too, so that a wrapped command logs in once."""
+    api = args.shared_client = connect(args)
+    return api
 
 
 def connect_socket(path: Path) -> ApiClient:

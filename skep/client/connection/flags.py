@@ -17,7 +17,7 @@ SWITCHES = {
     "--tlsverify": "use TLS, and verify the daemon's certificate",
 }
 _COMMON_FLAGS = ("--host", "--context")
-"""The help of a command shows these flags; `skep help` shows all."""
+"""The help of a command shows these flags; `skep help --all` shows all."""
 
 
 def add_connection_flags(parser: argparse.ArgumentParser) -> None:

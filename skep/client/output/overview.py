@@ -8,6 +8,7 @@ from typing import Final
 
 from skep.api.types.overview import Finding, Overview, StatusCheck, StatusCheckState
 from skep.api.types.overview import FindingLevel as Level
+from skep.client.output.hints import format_command
 from skep.client.output.terminal import Color, colored
 from skep.process.printable import escape_control_characters
 
@@ -113,4 +114,4 @@ def _format_entry(finding: Finding, label: str, level: Level, has_details: bool)
 def _format_output_and_command(finding: Finding, indent: str) -> Iterator[str]:
     for line in finding.Output:
         yield f"{indent}| {escape_control_characters(line)}"
-    yield indent + colored(f"$ {finding.Command}", "dim")
+    yield indent + colored(f"$ {format_command(finding.Command)}", "dim")

@@ -9,6 +9,8 @@ import unicodedata
 from collections.abc import Iterable
 from typing import Literal, TextIO
 
+from skep.client.output.hints import format_hints
+
 Color = Literal["red", "green", "yellow", "bold", "dim"]
 
 # Colours are represented by lone surrogates, which `print_lines` replaces with ANSI codes. Decoded
@@ -80,7 +82,7 @@ def print_warnings(texts: Iterable[str]) -> None:
 
 def print_error(text: str) -> None:
     """Write a message of one or more lines to the standard error."""
-    print_lines(text.split("\n"), sys.stderr)
+    print_lines(format_hints(text).split("\n"), sys.stderr)
 
 
 def can_ask() -> bool:

@@ -15,7 +15,7 @@ from skep.client.connection.objects import list_objects
 
 TARGET_HELP = "a service, a task (web.2, or its id) or a container; service/NAME names a service"
 
-_SERVICE_PREFIXES = ("service/", "svc/")
+SERVICE_PREFIXES = ("service/", "svc/")
 _SHORT_ID_LENGTH = 12
 
 
@@ -45,9 +45,9 @@ def find_running_container(api: ApiClient, target: str) -> Container:
 
 
 def _find_container(api: ApiClient, target: str) -> Container:
-    if not target or target in _SERVICE_PREFIXES:
+    if not target or target in SERVICE_PREFIXES:
         raise NotFound("the name of the service, task or container is empty")
-    if target.startswith(_SERVICE_PREFIXES):
+    if target.startswith(SERVICE_PREFIXES):
         return _inspect(api, _choose_task(api, target.partition("/")[2]).ID)
     try:
         container = _inspect(api, target)

@@ -7,6 +7,8 @@ import argparse
 from skep.api.errors import InvalidArgument
 from skep.api.types.exec import ExecCreateRequest
 from skep.client.command import Command, UsageError
+from skep.client.commands.project.lookup import add_stack_flag
+from skep.client.commands.project.targets import resolve_target
 from skep.client.commands.services.run import add_process_flags, resolve_env_entry
 from skep.client.connection.api_client import connect
 from skep.client.running import streams
@@ -24,6 +26,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal")
     add_process_flags(parser)
+    add_stack_flag(parser)
     parser.add_argument("--privileged", action="store_true", help="give it all capabilities")
 
 
@@ -50,18 +53,20 @@ def _run(args: argparse.Namespace) -> int:
         DetachKeys=streams.DETACH_KEYS,
     )
     api = connect(args)
-    return run_exec(api, find_running_container(api, args.target), request)
+    with resolve_target(api, args, args.target, may_be_container=True) as target:
+        return run_exec(api, find_running_container(api, target), request)
 
 
 EXEC = Command(
     description="Run a command in a running task or container, on any node. A service stands for "
-    "its oldest running task. Flags go before SERVICE.\n\n"
+    "its oldest running task. In a project's folder, the compose file's names work too. "
+    "Flags go before SERVICE.\n\n"
     "The exit code is the command's. As with docker exec, 1 can also mean that Skep failed, 126 "
     "that the command cannot be executed, and 127 that it was not found.",
     examples=(
-        "skep exec -it shop_web sh",
+        "skep exec -it web sh",
         "skep exec shop_web.2 cat /etc/hostname",
-        "skep exec -i -u postgres shop_db psql shop < dump.sql",
+        "skep exec -i -u postgres db psql shop < dump.sql",
     ),
     add_arguments=_add_arguments,
     run=_run,

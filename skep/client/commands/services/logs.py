@@ -44,6 +44,8 @@ def _show_logs(args: argparse.Namespace) -> None:
         raise UsageError("--details needs --raw")
     if args.raw and (args.grep or args.until or args.task or args.kept):
         raise UsageError("--raw cannot be combined with --grep, --until, --task or --kept")
+    if args.raw and args.tail_per == "service":
+        raise UsageError("--raw cannot be combined with --tail-per service")
     api = connect(args)
     target = _find_target(api, args.target)
     is_kept = args.kept is not False and not args.raw

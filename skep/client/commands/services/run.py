@@ -7,7 +7,9 @@ import os
 
 from skep.api.types.runs import OneOffRequest
 from skep.client.command import Command, UsageError
-from skep.client.connection.api_client import connect
+from skep.client.commands.project.lookup import add_stack_flag
+from skep.client.commands.project.targets import resolve_target
+from skep.client.connection.api_client import connect, share_connection
 from skep.client.exit_codes import ExitCode
 from skep.client.running import streams
 from skep.client.running.job import run_job
@@ -27,6 +29,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         help="the command and its arguments; without one, a job starts now",
     ).required = False
     add_process_flags(parser)
+    add_stack_flag(parser)
     parser.add_argument(
         "--entrypoint", metavar="PROGRAM", help="replace the entrypoint; an empty one removes it"
     )
@@ -50,7 +53,12 @@ def add_process_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(args: argparse.Namespace) -> int:
-    service, _, slot = args.service.partition(".")
+    with resolve_target(share_connection(args), args, args.service) as target:
+        return _run_in_service(args, target)
+
+
+def _run_in_service(args: argparse.Namespace, target: str) -> int:
+    service, _, slot = target.partition(".")
     command = args.command[1:] if args.command[:1] == ["--"] else args.command
     if command and command[0].startswith("-") and args.entrypoint is None:
         raise UsageError(f"{command[0]} is not a command: put flags before the service's name")
@@ -86,15 +94,15 @@ RUN = Command(
     description="Run a command in a one-off task, with the image, secrets, configs, volumes and "
     "networks of a service, on the node that has its data. The task gets no traffic, does not "
     "count as a replica, and is removed afterwards. It has a terminal if this command has one. "
-    "Flags go before SERVICE.\n\n"
+    "In a project's folder, the compose file's names work too. Flags go before SERVICE.\n\n"
     "Without a command, start a job now, and show its output.\n\n"
     "The exit code is the command's or the job's. As with docker run, 125 means that Skep failed, "
     "126 that the command cannot be executed, and 127 that it was not found.",
     examples=(
-        "skep run shop_web sh",
+        "skep run web sh",
         "skep run shop_db psql -h db -U shop < dump.sql",
         "skep run -u root -e DEBUG=1 queue.2 ls /data  # the volumes of the second slot",
-        "skep run shop_backup  # a scheduled job, now",
+        "skep run backup  # a scheduled job, now",
     ),
     add_arguments=_add_arguments,
     run=_run,

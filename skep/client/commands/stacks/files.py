@@ -31,22 +31,25 @@ if TYPE_CHECKING:
 
 def add_file_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the optional STACK, and the flags that select files and profiles."""
-    parser.add_argument(
-        "stack",
-        nargs="?",
-        metavar="STACK",
-        help="the stack's name (default: the file's `name`, or else its directory's name)",
-    )
+    if not parser.get_default("is_daily_verb"):  # which has --stack instead
+        parser.add_argument(
+            "stack",
+            nargs="?",
+            metavar="STACK",
+            help="the stack's name (default: the file's `name`, or else its directory's name)",
+        )
     add_file_flags(parser)
 
 
-def add_file_flags(parser: argparse.ArgumentParser) -> None:
+def add_file_flags(parser: argparse.ArgumentParser, *, has_profiles: bool = True) -> None:
     """Add the flags that select files and profiles."""
-    for flags, metavar, text in (
+    rows = [
         (("-c", "--compose-file"), "FILE", "a compose file, or - (default: compose.yaml)"),
         (("--env-file",), "FILE", "a file of variables (default: .env)"),
-        (("--profile",), "PROFILE", "also use the services of this profile"),
-    ):
+    ]
+    if has_profiles:
+        rows.append((("--profile",), "PROFILE", "also use the services of this profile"))
+    for flags, metavar, text in rows:
         parser.add_argument(
             *flags,
             action="extend",
@@ -123,6 +126,7 @@ def load_from_arguments(
         os.environ,
         env_files=args.env_file,
         profiles=args.profile,
+        files=getattr(args, "project_files", None),
         fetch_settings=get_settings,
         builds_named_images=builds_named_images,
     )

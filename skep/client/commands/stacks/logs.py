@@ -13,6 +13,7 @@ from skep.api.types.logs import StackLogLine
 from skep.client.command import Command, UsageError
 from skep.client.commands.stacks.show import add_stack_argument
 from skep.client.connection.api_client import ApiClient, api_path, connect
+from skep.client.core.log_tail import skip_surplus
 from skep.client.output.formats import add_format_flags, print_stream_item
 from skep.client.output.terminal import print_lines
 from skep.client.times import parse_since
@@ -38,8 +39,15 @@ def add_log_flags(parser: argparse.ArgumentParser) -> None:
         type=_parse_tail,
         default="all",
         metavar="N",
-        help="only the last N lines of each task; on each node, a service's removed tasks count "
-        "as one (default: all)",
+        help="only the last N lines (default: all)",
+    )
+    parser.add_argument(
+        "--tail-per",
+        choices=("service", "task"),
+        default="task",
+        metavar="UNIT",
+        help="count --tail for each service, or for each task; on each node, a service's removed "
+        "tasks count as one task (default: %(default)s)",
     )
     parser.add_argument(
         "--since",
@@ -95,6 +103,32 @@ def read_lines(
         raise UsageError("--until cannot be combined with --follow")
     filters = {"grep": args.grep, "until": args.until, "task": args.task, "kept": args.kept}
     query = get_log_query(args) | filters | {"warnings": True} | query
+    lines = _stream_lines(api, args, path, query)
+    if args.tail_per == "task" or args.tail in ("all", "0"):
+        yield from lines
+        return
+    # A followed stream does not mark the end of its old lines, so another request reads those.
+    backlog_query = query | {"follow": False, "warnings": not args.follow}
+    backlog, error = _collect_lines(_stream_lines(api, args, path, backlog_query))
+    yield from skip_surplus(lines if args.follow else backlog, backlog, int(args.tail))
+    if error is not None:
+        raise error
+
+
+def _collect_lines(lines: Iterator[StackLogLine]) -> tuple[list[StackLogLine], SkepError | None]:
+    """Return a log's lines, and the error that has ended it early."""
+    collected = []
+    try:
+        while line := next(lines, None):
+            collected.append(line)
+    except SkepError as error:
+        return collected, error
+    return collected, None
+
+
+def _stream_lines(
+    api: ApiClient, args: argparse.Namespace, path: str, query: dict[str, object]
+) -> Iterator[StackLogLine]:
     for line in api.stream(path, StackLogLine, query=query):
         if line.Error:
             raise SkepError(line.Error)
@@ -102,7 +136,7 @@ def read_lines(
             print_lines([f"Warning: {line.Warning}"], sys.stderr)
         elif _matches(args, line):
             yield line
-    if args.follow:
+    if query["follow"]:
         raise Unavailable("the manager has ended the stream: run the command again with --since")
 
 

@@ -19,13 +19,15 @@ from skep.client.commands.stacks.watch import (
 from skep.client.connection.api_client import api_path, connect
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
+from skep.client.output.hints import format_hints
 from skep.client.output.terminal import is_terminal
 from skep.client.times import format_time
 
 
 def add_stack_argument(parser: argparse.ArgumentParser) -> None:
-    """Add the argument that names a stack."""
-    parser.add_argument("stack", metavar="STACK", help="name of the stack")
+    """Add the argument that names a stack. A daily verb has --stack instead."""
+    if not parser.get_default("is_daily_verb"):
+        parser.add_argument("stack", metavar="STACK", help="name of the stack")
 
 
 def _list_stacks(args: argparse.Namespace) -> None:
@@ -87,13 +89,18 @@ def _show_history(args: argparse.Namespace) -> None:
 
 def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
     add_stack_argument(parser)
+    add_status_flags(parser)
+    add_format_flags(parser, quiet_help="print only the state; while waiting, only failures")
+
+
+def add_status_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that select a revision, or wait for its deploy."""
     parser.add_argument("-w", "--watch", action="store_true", help="wait until the deploy ends")
     parser.add_argument(
         "--revision", type=int, metavar="N", help="show this revision instead of the newest"
     )
     add_wait_flags(parser)
     add_stable_flag(parser)
-    add_format_flags(parser, quiet_help="print only the state; while waiting, only failures")
 
 
 def _show_status(args: argparse.Namespace) -> int:
@@ -107,13 +114,16 @@ def _show_status(args: argparse.Namespace) -> int:
         return watch_deploy(api, args, args.stack, number)
     status = api.get(path, StackStatus, query=query)
     state = "none" if status.Revision is None else status.Revision.State
-    print_object(args, status, [state] if args.quiet else _format_status(status))
+    print_object(args, status, [state] if args.quiet else format_status(status))
     return ExitCode.OK
 
 
-def _format_status(status: StackStatus) -> Iterator[str]:
+def format_status(status: StackStatus) -> Iterator[str]:
+    """Yield the state of a stack's deploy, and the table of its services."""
     if status.Revision is None:
-        yield f"Stack {status.Name} has no revisions: `skep stack deploy` takes it over."
+        yield format_hints(
+            f"Stack {status.Name} has no revisions: `skep stack deploy` takes it over."
+        )
     else:
         yield from format_result(status.Name, status.Revision, status.FailedTasks)
         yield from format_notes(status.Revision)

@@ -24,6 +24,7 @@ from skep.client.connection.node import fetch_compatibility_level
 from skep.client.core.deploy_progress import DeployTracker
 from skep.client.exit_codes import ExitCode
 from skep.client.output.deploy_table import format_deploy_table
+from skep.client.output.hints import format_hints
 from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_error, print_lines
 from skep.client.waiting import add_timeout_flag, wait
@@ -122,6 +123,7 @@ class _DeployWatch:
             for s in status.Services
             if s.State in (ServiceState.PAUSED, ServiceState.HALTED)
         ]
+        summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is not None:
             errors = [revision.Reason, *revision.Errors]

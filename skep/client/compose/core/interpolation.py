@@ -108,6 +108,8 @@ class _Expansion:
         needs_word = is_set == operator.endswith("+")
         word = self.expand(depth + 1, is_used and needs_word)
         if operator.endswith("?") and is_used and not is_set:
+            if self._report.keeps_unset_variables:
+                return f"${{{name}}}"
             reason = self._text[token.end() : self._position - 1]  # unexpanded, to hide secrets
             raise InvalidValue(f"the variable {name} is required: {reason or 'set it'}")
         return word if needs_word else value or ""

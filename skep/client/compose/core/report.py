@@ -64,6 +64,7 @@ class Report:
     is_compose:        the files are parsed by Compose's rules (see `Dialect`).
     has_new_defaults:  the stack uses the 0.4.0 defaults, so services behave as under Compose.
     is_pinned:         the stack has a stored dialect, which a Compose-only key cannot change.
+    keeps_unset_variables:  an unset variable that is required stays `${NAME}`, and is no error.
     """
 
     def __init__(
@@ -71,6 +72,7 @@ class Report:
     ) -> None:
         self.is_compose = dialect is Dialect.COMPOSE
         self.has_new_defaults = has_new_defaults
+        self.keeps_unset_variables = False
         self.hazards: list[Hazard] = []
         self.notes: list[PlanNote] = []
         self.private = PrivateValues()

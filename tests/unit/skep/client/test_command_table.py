@@ -78,7 +78,7 @@ def test_every_command_is_in_a_group_and_no_group_is_empty() -> None:
 
 @pytest.mark.parametrize("name", ["", *(name for name in ENTRIES if not ENTRIES[name].target)])
 def test_help_of_a_group_lists_its_commands(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["help", *name.split()]) == 0
+    assert main(["help", "--all", *name.split()]) == 0
 
     listed = set(re.findall(r"^  ([a-z-]+) ", capsys.readouterr().out, re.MULTILINE))
     assert listed == set(list_children(Entry(name, "", "")))

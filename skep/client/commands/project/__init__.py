@@ -1,0 +1,1 @@
+"""The daily verbs: short forms of the stack commands for the project in the working directory."""

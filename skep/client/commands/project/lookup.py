@@ -1,0 +1,130 @@
+"""Find the stack of the project in the working directory, and the full names of its services."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import cache
+from http import HTTPStatus
+
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.reasons.errors import ErrorReason
+from skep.api.types.stacks import StackStatus
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.connection.objects import fetch_if_allowed
+from skep.client.core.hints import HintScope, to_daily_verb
+from skep.client.core.project import ProjectOutline, list_short_names
+from skep.client.output.hints import translate_hints
+
+_MAX_LISTED_STACKS = 10
+
+
+def add_stack_flag(parser: argparse.ArgumentParser) -> None:
+    """Add --stack, which takes the place of a long form's argument STACK."""
+    parser.set_defaults(is_daily_verb=True)
+    parser.add_argument(
+        "--stack",
+        type=_parse_name,
+        metavar="STACK",
+        help="the stack's name (default: the compose file's `name`, or else its folder's name)",
+    )
+
+
+def _parse_name(text: str) -> str:
+    if not text:  # an unset shell variable must not select the project's own stack
+        raise argparse.ArgumentTypeError("the name is empty")
+    return text
+
+
+def find_project(
+    args: argparse.Namespace,
+    variables: Mapping[str, str] = os.environ,
+    *,
+    may_read_pipes: bool = True,
+) -> ProjectOutline:
+    """Return the project that the flags and the working directory select.
+
+    Every daily verb gets its stack here. It needs no cluster, and with --stack no file.
+    Errors: InvalidArgument.
+    """
+    if stack := getattr(args, "stack", None):
+        return ProjectOutline(stack=stack)
+    from skep.client.compose.load import open_files, outline_project  # noqa: PLC0415 - slow to import
+
+    paths, env_files = getattr(args, "compose_file", ()), getattr(args, "env_file", ())
+    try:
+        # A deploy goes on with this cache, since a pipe can be read only once.
+        args.project_files = open_files(os.environ, may_read_pipes=may_read_pipes)
+        return outline_project(args.project_files, paths, variables, env_files)
+    except OSError as error:
+        raise InvalidArgument(f"cannot read the project's folder: {error.strerror}") from error
+
+
+def find_optional_project(
+    args: argparse.Namespace, variables: Mapping[str, str] = os.environ
+) -> ProjectOutline | None:
+    """Return the project, if there is a readable one. It never waits for a pipe, or drains one."""
+    try:
+        return find_project(args, variables, may_read_pipes=False)
+    except InvalidArgument:
+        return None
+
+
+def fetch_stack(api: ApiClient, project: ProjectOutline) -> StackStatus:
+    """Return the status of a project's stack. Errors: NotFound, which suggests other stacks."""
+    try:
+        return api.get(api_path("stacks", project.stack), StackStatus)
+    except ErrorResponse as error:
+        is_denied = error.http_status == HTTPStatus.FORBIDDEN
+        if not project.file or not (is_denied or ErrorReason.NO_SUCH_STACK in error.reasons):
+            raise
+        stacks = fetch_if_allowed(api, "/stacks", list[StackStatus]) or []
+        names = project.list_lookalikes(stacks) or [stack.Name for stack in stacks]
+        problem = error.message if is_denied else f"stack {project.stack} is not deployed"
+        advice = (
+            f"If {project.file} was deployed under another name, add --stack with that name: "
+            + format_names(names)
+            if names
+            else f"`skep deploy` deploys {project.file}."
+        )
+        raise NotFound(f"{problem}\n{advice}") from error
+
+
+def format_names(names: Sequence[str]) -> str:
+    """Return the first few names of stacks."""
+    omitted = len(names) - _MAX_LISTED_STACKS
+    return ", ".join(names[:_MAX_LISTED_STACKS]) + (f" and {omitted} more" if omitted > 0 else "")
+
+
+def find_service(stack: StackStatus, name: str) -> str | None:
+    """Return the full name of a stack's service, given its name in the file or its full name."""
+    from skep.client.compose.core.namespace import derive_name  # noqa: PLC0415 - slow to import
+
+    names, full_name = {service.Name for service in stack.Services}, f"{stack.Name}_{name}"
+    return next(
+        (n for n in (full_name, derive_name(full_name, full_name), name) if n in names), None
+    )
+
+
+def require_service(stack: StackStatus, name: str) -> str:
+    """Return the result of `find_service`. Errors: NotFound."""
+    if full_name := find_service(stack, name):
+        return full_name
+    names = ", ".join(list_short_names(stack)) or "none"
+    raise NotFound(f"stack {stack.Name} has no service {name}; it has {names}")
+
+
+def suggest_daily_verbs(
+    stack: str, services: Collection[str] | None = None
+) -> AbstractContextManager[None]:
+    """Return a context in which the hints about a stack name daily verbs."""
+
+    @cache
+    def get_scope() -> HintScope:
+        # A variable may have been set for this command alone, so a hint must not rely on it.
+        projects = (find_optional_project(argparse.Namespace(), env) for env in (os.environ, {}))
+        return HintScope(stack, all(p is not None and p.stack == stack for p in projects), services)
+
+    return translate_hints(lambda command: to_daily_verb(command, get_scope()))

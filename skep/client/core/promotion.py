@@ -1,0 +1,44 @@
+"""Decide which rollouts of a stack `skep promote` advances."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from skep.api.errors import Conflict
+from skep.api.types.rollouts import RolloutStatus
+
+_PROMOTABLE_STATES = ("paused", "holding")
+
+
+def select_promotions(
+    stack: str, rollouts: Sequence[RolloutStatus], names: Sequence[str], *, is_full: bool
+) -> list[RolloutStatus]:
+    """Return the rollouts to promote. Errors: Conflict, before any of them has been promoted."""
+    if names:
+        selected = [rollout for rollout in rollouts if rollout.Service in names]
+        if missing := sorted({*names} - {rollout.Service for rollout in selected}):
+            raise Conflict(f"no rollout is in progress for {', '.join(missing)}")
+        obstacles = [rollout for rollout in selected if rollout.State not in _PROMOTABLE_STATES]
+    else:
+        if not rollouts:
+            raise Conflict(f"no rollout is in progress: see `skep stack status {stack}`")
+        promotable = [rollout for rollout in rollouts if rollout.State in _PROMOTABLE_STATES]
+        paused = [rollout for rollout in promotable if rollout.State == "paused"]
+        selected = paused if paused and not is_full else promotable
+        obstacles = [rollout for rollout in rollouts if rollout.IsHalted or not selected]
+    if obstacles:
+        lines = [f"{r.Service}: {r.Message}. {_advise(stack, r)}" for r in obstacles]
+        raise Conflict("\n  ".join(["nothing was promoted:", *lines]))
+    return selected
+
+
+def _advise(stack: str, rollout: RolloutStatus) -> str:
+    name = rollout.Service
+    if rollout.IsHalted:
+        return (
+            f"Run `skep stack rollback {stack}`, try again with `skep rollout resume {name}`, "
+            f"or overrule its checks with `skep rollout promote {name}`"
+        )
+    if rollout.State == "baking":
+        return f"It has all traffic; `skep rollout complete {name}` stops the old tasks now"
+    return f"Wait for it with `skep rollout status --until-paused {name}`"
