@@ -94,6 +94,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("secret rm", "skep.client.commands.secrets.contents:SECRET_RM", "remove secrets"),
         Entry("secret rotate", "skep.client.commands.secrets.rotate:SECRET", "create a new version, and update the services that use it"),
         Entry("secret rollback", "skep.client.commands.secrets.rotate:SECRET_ROLLBACK", "return to an earlier version, and update the services"),
+        Entry("secret revoke", "skep.client.commands.secrets.revoke:REVOKE", "erase a leaked version, and refuse its value"),
         Entry("secret history", "skep.client.commands.secrets.versions:SECRET_HISTORY", "show the versions, and who made them"),
         Entry("secret usage", "skep.client.commands.secrets.versions:SECRET_USAGE", "show which task runs with which version"),
         Entry("config", "", "create, list, rotate and roll back configs"),
