@@ -60,6 +60,7 @@ class Files:
         self._contents: dict[str, bytes] = {}
         self._documents: dict[str, list[Node]] = {}
         self._total_bytes = 0
+        self.text_paths: set[str] = set()  # the compose files, and those of variables and labels
 
     def describe(self, path: str) -> str:
         """Return a file's name for messages: relative, if it is below the working directory."""
@@ -78,6 +79,7 @@ class Files:
 
     def read_text(self, path: str, referrer: Location) -> str:
         """Return a file's text. Errors: ComposeError."""
+        self.text_paths.add(path)
         return decode_text(self.read_bytes(path, referrer), self.describe(path))
 
     def read_yaml(self, path: str, referrer: Location) -> list[Node]:

@@ -46,9 +46,16 @@ def _merge_values(key: str, old: Any, new: Any) -> Any:
     if isinstance(old, Section) and isinstance(new, Section):
         return new if key == "logging" and _changes_driver(old, new) else merge_as_compose(old, new)
     if isinstance(old, list) and isinstance(new, list) and key not in _REPLACED_LISTS:
-        identify = _IDENTITIES.get(key, repr)
+        identify = _identify_device if key == "devices" else _IDENTITIES.get(key, repr)
         return list({identify(item): item for item in old + new}.values())
     return new
+
+
+def _identify_device(device: object) -> str:
+    """Return a device's path in the container. A reservation, which has the same key, has none."""
+    if not isinstance(device, str):
+        return repr(device)
+    return next((part for part in reversed(device.split(":")) if part.startswith("/")), device)
 
 
 def remove_duplicates(service: Section) -> Section:

@@ -24,6 +24,9 @@ _BOOLEANS: Final = {
 }
 _INTEGER: Final = re.compile(r"[-+]?[0-9]{1,19}")
 _DECIMAL: Final = re.compile(r"(?:[0-9]{1,9}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})(?:[eE][-+]?[0-9])?")
+_LONG_UNIT: Final = re.compile(r"(?<![0-9.])([0-9]*\.?[0-9]+)([dw])")
+_HOURS: Final = {"d": 24, "w": 7 * 24}
+_SYSTEMS: Final = ("", "linux", "windows", "darwin", "freebsd")
 _OCTAL: Final = re.compile(r"(?:0o)?[0-7]{1,5}")
 _MAX_INT64: Final = 2**63 - 1
 
@@ -102,10 +105,18 @@ def read_size_or_unlimited(value: Value) -> int:
 def read_duration(value: Value) -> int:
     """Read a duration, and return it in nanoseconds."""
     text = value.as_text()
+    if len(text) < 100:  # Compose also knows days and weeks
+        text = _LONG_UNIT.sub(lambda part: f"{float(part[1]) * _HOURS[part[2]]:f}h", text)
     duration_ns = 0 if text == "0" else parse_duration_ns(text) if len(text) < 100 else None
     if duration_ns is None or duration_ns > _MAX_INT64:
         raise InvalidValue("must be a duration with a unit, such as 30s or 1m30s")
     return duration_ns
+
+
+def read_platform(value: Value) -> str:
+    """Read a platform. An architecture alone, such as `arm64`, means Linux."""
+    text = value.as_text()
+    return text if "/" in text or text.lower() in _SYSTEMS else f"linux/{text}"
 
 
 def read_file_mode(value: Value) -> int:

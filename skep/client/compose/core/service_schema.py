@@ -66,6 +66,7 @@ def _read_extra_hosts(value: Value) -> list[str]:
         pairs = [(host, address) for host in hosts for address in addresses[host]]
     else:
         pairs = r.list_of(_read_host)(value)
+    pairs = [(host, address.strip()) for host, text in pairs for address in text.split(",")]
     return [f"{address.strip('[]')} {host}" for host, address in pairs if address]
 
 
@@ -290,7 +291,7 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "mem_swappiness": r.read_int,
     "memswap_limit": r.read_size_or_unlimited,
     "pids_limit": r.read_int,
-    "platform": r.read_text,
+    "platform": r.read_platform,
     "profiles": TEXTS,
     "scale": r.read_count,
     "uts": read_namespace,
