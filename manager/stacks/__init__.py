@@ -3,6 +3,8 @@
     deploy.py               plan and start a deploy; rollback.py does the same for rollbacks
     forecast.py             simulate task scheduling, and predict downtime
     claims.py               pin volumes to nodes, and report risks to their data
+    hazards.py              stop at a harmful change (core/hazards) until the request accepts it
+    renames.py              hand the addresses of a renamed service to its successor
     apply.py                write a stack's spec, or an earlier snapshot, into a transaction
     services.py             write a stack's services
     secrets_and_configs.py  write a stack's secrets and configs

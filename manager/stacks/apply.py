@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -19,6 +19,7 @@ from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
+from manager.stacks.renames import stop_renamed_services
 from manager.stacks.secrets_and_configs import (
     check_new_versions,
     get_kind,
@@ -47,6 +48,7 @@ from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
 from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
+from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDefaults, StackDeployRequest
 
 
@@ -67,8 +69,8 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     if changeset.defaults.includes(JOB_ATTEMPTS):
         request = replace(request, Spec=disable_gate_restarts(request.Spec))
     request = review_variables(changeset, request)
-    if stopped := prepare_volume_claims(changeset, request.Spec.Services, prunes=request.Prune):
-        services = [*request.Spec.Services, *stopped]
+    if stopped := _prepare_services(changeset, request.Spec.Services, prunes=request.Prune):
+        services = [*stopped, *request.Spec.Services]
         request = replace(request, Spec=replace(request.Spec, Services=services))
     write_objects(changeset, request)
     check_new_services(changeset)
@@ -90,6 +92,14 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     _check_dependencies(changeset)
     _check_backups(changeset, [service.Name for service in spec.Services])
     return request
+
+
+def _prepare_services(
+    changeset: Changeset, specs: Sequence[ServiceSpec], *, prunes: bool
+) -> list[ServiceSpec]:
+    """Prepare the claims of new specs, and return the specs that stop renamed services."""
+    writers = prepare_volume_claims(changeset, specs, prunes=prunes)
+    return stop_renamed_services(changeset, specs, writers, prunes=prunes)
 
 
 def _switch_defaults(changeset: Changeset, defaults: StackDefaults) -> None:
@@ -152,7 +162,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     snapshot = keep_variables(changeset, keep_credentials(changeset, snapshot))
     _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
     specs = [saved.spec for saved in snapshot.services.values()]
-    stopped = prepare_volume_claims(changeset, specs, prunes=True)
+    stopped = _prepare_services(changeset, specs, prunes=True)
     _write_services(changeset, [SavedService(spec, "") for spec in stopped], put_service)
     _write_services(changeset, snapshot.services.values(), write)
     check_new_versions(changeset)

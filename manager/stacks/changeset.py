@@ -10,12 +10,13 @@ from manager.rollouts.collector import RolloutCollector
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
-from manager.state.queries.stacks import find_latest, get_defaults
+from manager.state.queries.stacks import find_latest, get_defaults, list_revisions
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
+    DeployState,
     FieldChange,
     StackChange,
     StackDefaults,
@@ -36,7 +37,8 @@ class Changeset:
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
     adopted:     the new claims, which pin existing volumes to the nodes that hold their data.
-    stopped_first: services stopped in the first step, because a new service reuses their volumes.
+    successors:  for each renamed service, the new services that get its data or its addresses.
+    base_number: the stack's last deployed revision before these writes.
     admit:       authorizes one object's writes when they are made outside an API request.
     defaults:    the version of the stack's defaults, which is stored in the new revision.
     restores_secrets:  whether to restore earlier secret values; if None, `defaults` decides.
@@ -61,7 +63,8 @@ class Changeset:
     pruned_ids: list[str] = field(default_factory=list)
     admit: Callable[[], None] = lambda: None
     adopted: list[Claim] = field(default_factory=list)
-    stopped_first: list[str] = field(default_factory=list)
+    successors: dict[str, list[str]] = field(default_factory=dict)
+    base_number: int = field(init=False)
     hazards: list[Hazard] = field(default_factory=list)
     restores_secrets: bool | None = None
     skips_canary: bool = False
@@ -80,6 +83,8 @@ class Changeset:
         self.defaults = get_defaults(self.tx, self.stack)
         latest = find_latest(self.tx, self.stack)
         self.project = None if latest is None else latest.project
+        revisions = reversed(list_revisions(self.tx, self.stack))
+        self.base_number = next((r.number for r in revisions if r.state is DeployState.DEPLOYED), 0)
 
     @contextmanager
     def attempt(self, kind: str, name: str) -> Iterator[None]:
@@ -109,9 +114,16 @@ class Changeset:
         self.warnings += [f"{kind} {name}: {warning}" for warning in warnings if warning]
 
     def list_hazards(self) -> list[Hazard]:
-        """Return each hazard once, the most severe kind first."""
+        """Return each hazard once, the most severe kind first.
+
+        A name includes the deployed revision, so a flag left in a script accepts nothing later.
+        """
+        hazards = (
+            h.as_blocking(h.Name, self.base_number, stack=self.stack) if h.Name else h
+            for h in self.hazards
+        )
         kinds = [kind.value for kind in HazardKind]
-        return sorted(dict.fromkeys(self.hazards), key=lambda hazard: kinds.index(hazard.Kind))
+        return sorted(dict.fromkeys(hazards), key=lambda hazard: kinds.index(hazard.Kind))
 
     def watch(self, service_id: str) -> None:
         """Make the deploy wait for a service to converge on its current spec version."""

@@ -113,9 +113,7 @@ def prepare_volume_claims(
                 group = list_colocation_group(tx, consumer, planned)
                 seen.update(member.name for member in group)
                 _place_group(changeset, change, group)
-    stopped = [*_iter_renamed_services(changeset, change, declared.keys(), prunes=prunes)]
-    changeset.stopped_first = [spec.Name for spec in stopped]
-    return stopped
+    return [*_iter_renamed_services(changeset, change, declared.keys(), prunes=prunes)]
 
 
 def check_new_services(changeset: Changeset) -> None:
@@ -283,6 +281,7 @@ def _iter_renamed_services(
             ):
                 continue
             if prunes:
+                changeset.successors.setdefault(name, []).append(consumer.name)
                 mode = replace(old.spec.Mode, Replicated=replace(replicated, Replicas=0))
                 yield replace(old.spec, Mode=mode)
             else:
@@ -290,7 +289,6 @@ def _iter_renamed_services(
                     f"service {consumer.name}: it would write to {describe_data(source)} beside "
                     f"{name}, which is not in the file: deploy with --prune, which stops it first"
                 )
-            break
 
 
 def _with_default_mode(spec: ServiceSpec) -> ServiceSpec:

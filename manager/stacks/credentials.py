@@ -23,6 +23,7 @@ from manager.secrets.core.variables import (
 from manager.secrets.core.versions import find_superseded_version, list_reverted_variables
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.hazards.databases import is_init_variable
 from manager.stacks.core.hotfix import find_in_progress, is_replaced_by_active_deploy
 from manager.stacks.variables import with_deployed_variables
 from manager.state.core.secret_references import replace_version_ids
@@ -235,20 +236,25 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
 
 
 def add_variable_hazards(changeset: Changeset) -> None:
-    """Add a hazard for each changed password variable of a service with persistent data."""
+    """Add a hazard for each changed password variable of a service with persistent data.
+
+    core/hazards/databases.py judges the variables of known databases.
+    """
     for change in changeset.changes:
         names = [
             name
             for field in change.Fields
-            if field.New and is_password_name(name := get_variable_name(field))
+            if field.New
+            and is_password_name(name := get_variable_name(field))
+            and not is_init_variable(name)
         ]
         service = changeset.tx.services.find(name=change.Name) if names else None
         if service is not None and _has_persistent_data(service.spec):
             _add_hazard(
                 changeset,
                 f"service {change.Name}",
-                f"{', '.join(names)} changes, but a database reads such a variable only at its "
-                "first start: its data keeps the password that it has",
+                f"{', '.join(names)} changes, but if the program reads it only at its first "
+                "start, its data keeps the password that it has",
                 f"{_DATABASE_HINT}, or leave the variable as it is",
             )
 

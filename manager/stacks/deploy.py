@@ -21,13 +21,13 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_rejection
 from manager.stacks.core.admission import check_deadline, check_stack_spec
-from manager.stacks.core.ended_backups import iter_backup_hazards
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
+from manager.stacks.hazards import add_deploy_hazards, require_acceptance
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
 from manager.stacks.phases import divide_into_steps, simulate_steps
 from manager.stacks.transitions import start_revision
@@ -192,8 +192,8 @@ async def deploy_stack(
 ) -> StackDeployResponse:
     """Write all of a stack's changes and its new revision, or nothing.
 
-    Errors:  StackRefused, InvalidArgument, DeployInProgress, JobInProgress; Conflict if the plan
-             is outdated.
+    Errors:  StackRefused, HazardsNotAccepted, InvalidArgument, DeployInProgress, JobInProgress;
+             Conflict if the plan is outdated.
     """
     stack = request.Spec.Name
     request = await _prepare_request(env, request)
@@ -207,15 +207,18 @@ async def deploy_stack(
         images.check_image_unchanged(tx)
         changeset = Changeset(tx, stack, principal.author, env.rollout_collector())
         baseline = take_snapshot(tx, stack, uses_stable_specs=True)
+        backups = list_backup_settings(tx)
         with tx.savepoint():
             applied_request = apply_spec(changeset, images.pin_request(request))
             images.record(changeset)
+            add_deploy_hazards(changeset, request, baseline, backups)
             phases = divide_into_steps(changeset, applied_request, baseline)
         plan_id = _compute_plan_id(changeset, request)
         if request.PlanID not in ("", plan_id):
             raise Conflict(
                 f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
             )
+        require_acceptance(changeset, plan.Hazards, request.Accept)
         response = commit_changes(
             changeset, baseline, _summarize(changeset.changes), request.Deadline
         )
@@ -248,7 +251,7 @@ def _simulate_deploy(
         images.record(changeset)
         warn_of_older_nodes(changeset, older_ids)
         changes = forecast_changes(changeset)
-        changeset.hazards += iter_backup_hazards(tx, backups, changeset.list_pruned_services())
+        add_deploy_hazards(changeset, request, baseline, backups)
         phases = divide_into_steps(changeset, applied_request, baseline)
     plan_id = _compute_plan_id(changeset, request)
     notes = [*request.Notes, *changeset.plan_notes]

@@ -37,7 +37,7 @@ from manager.state.objects.node import node_volume_id
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.node_status import get_node_name
+from manager.state.queries.node_status import get_node_name, may_get_traffic
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
@@ -151,8 +151,7 @@ def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
     for service in list_services(tx, changeset.stack):
         if service.id in changed_ids or service.job is not None:
             continue
-        is_up = any(map(is_target, tx.tasks.by(service=service.id)))
-        if is_up or not count_wanted_tasks(tx, service):
+        if _count_serving_tasks(tx, service) or not count_wanted_tasks(tx, service):
             continue
         completed_tasks = list_completed_tasks(tx, service, tx.now_ns)
         if not completed_tasks or has_exited_server(tx, service, tx.now_ns):
@@ -209,7 +208,13 @@ def _replaces_all_at_once(
     tx: Transaction, service: Service, forecast: TaskForecast, policy: UpdateSettings
 ) -> bool:
     """Return whether a single update batch replaces all tasks that currently serve traffic."""
-    serving_count = sum(map(is_target, tx.tasks.by(service=service.id)))
+    serving_count = _count_serving_tasks(tx, service)
     limit = None if is_immediate(service) else budget.get_budget(service.spec)
     batch_size = min(policy.parallelism or forecast.Replaced, forecast.Replaced)
     return 0 < serving_count <= (batch_size if limit is None else min(batch_size, max(limit, 1)))
+
+
+def _count_serving_tasks(tx: Transaction, service: Service) -> int:
+    # A task on a lost node keeps its last reported state.
+    targets = filter(is_target, tx.tasks.by(service=service.id))
+    return sum(may_get_traffic(tx.unfiltered.nodes.get(task.node_id)) for task in targets)

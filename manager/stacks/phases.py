@@ -7,7 +7,7 @@ request. The new value of a secret is kept there until the step creates a secret
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -74,7 +74,9 @@ def divide_into_steps(
         return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     pulls = _plan_image_step(changeset, changed.values(), baseline)
     backups = _plan_backup_step(changeset, baseline)
-    early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
+    early = _list_early_services(graph, changed, baseline)
+    early |= {name for name, new in changeset.successors.items() if early.intersection(new)}
+    steps = _move_to_successors(steps, changeset.successors)
     displayed_steps = [*pulls, *backups, *_move_to_first_step(steps, early & changed.keys())]
     phases = _to_planned_phases(
         tx, displayed_steps, changed | {job.spec.Name: job for job in running}
@@ -96,7 +98,7 @@ def write_step(
     step = revision.step
     if step is None or step.writes is None:
         return revision, []
-    changeset = Changeset(tx, revision.stack, revision.author)
+    changeset = Changeset(tx, revision.stack, revision.author, pruned_ids=[*revision.pruned_ids])
     before = take_snapshot(tx, revision.stack, uses_stable_specs=True)
     with changeset.attempt("phase", step.phase):
         write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))
@@ -161,6 +163,19 @@ def _list_early_services(
         for name in new
         if graph.collect_dependencies([name]).intersection(changed) <= new - gates
     }
+
+
+def _move_to_successors(
+    steps: Sequence[DeployStep], successors: Mapping[str, Sequence[str]]
+) -> list[DeployStep]:
+    """Stop each renamed service in the step that creates its first successor."""
+    indexes = {name: index for index, step in enumerate(steps) for name in step.services}
+    for name in successors.keys() & indexes.keys():
+        indexes[name] = min(indexes[new] for new in successors[name])
+    return [
+        replace(step, services=sorted(name for name in indexes if indexes[name] == index))
+        for index, step in enumerate(steps)
+    ]
 
 
 def _move_to_first_step(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
@@ -229,7 +244,15 @@ def _filter_request(
     auth = {
         name: value for name, value in request.RegistryAuth.items() if ("service", name) in keys
     }
-    return replace(request, Spec=part, RegistryAuth=auth, Notes=[], ShowsNotes=False)
+    return replace(
+        request,
+        Spec=part,
+        RegistryAuth=auth,
+        Accept=[],
+        CommitOrders={},
+        Notes=[],
+        ShowsNotes=False,
+    )
 
 
 def _undo_changes(

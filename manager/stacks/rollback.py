@@ -31,6 +31,7 @@ from manager.stacks.core.members import take_snapshot
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.forecast import forecast_changes
+from manager.stacks.hazards import add_rollback_hazards, require_acceptance
 from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
@@ -78,7 +79,7 @@ async def roll_back_stack(
 ) -> StackDeployResponse:
     """Redeploy an earlier revision. If none is specified, abort any deploy in progress instead.
 
-    Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
+    Errors:  NotFound, StackRefused, HazardsNotAccepted, InvalidArgument, DeployInProgress.
     """
     check_deadline(request.Deadline)
     check_notes(request.Message)
@@ -105,6 +106,7 @@ async def roll_back_stack(
         if target.snapshot != snapshot:
             raise Conflict(f"stack {stack} has changed during the request: try again")
         _apply_revision(changeset, target, baseline, request, images)
+        require_acceptance(changeset, plan.Hazards, request.Accept)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
         changes = reword_for_rollback(response.Changes, changeset.defaults)
@@ -139,6 +141,7 @@ def _apply_revision(
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(changeset.tx, changeset.stack, request)
     images.record(changeset)
+    add_rollback_hazards(changeset, current)
     keeps_values = any(hazard.Kind == HazardKind.CREDENTIAL for hazard in changeset.hazards)
     has_effect = changeset.changes or changeset.errors or changeset.restores_secrets
     if not has_effect and (keeps_values or target.snapshot.contents != current.contents):
@@ -170,6 +173,7 @@ def _simulate_abort(
         Changes=[*plan.Changes, *removals],
         Warnings=[*plan.Warnings, *plan.Errors],
         Errors=[],
+        Hazards=[replace(hazard, Name="") for hazard in plan.Hazards],
     )
 
 

@@ -77,6 +77,11 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         _watch_if_updating(changeset, service)
         return
     updated = replace(with_new_spec(service, spec, tx.now_ns), registry_auth=registry_auth)
+    is_renamed = spec.Name in changeset.successors or service.id in changeset.pruned_ids
+    if is_renamed and spec.EndpointSpec is not None and not spec.EndpointSpec.Ports:
+        # Its successor takes the ports in this transaction, before the allocator can release them.
+        endpoint = replace(service.endpoint, Spec=spec.EndpointSpec, Ports=[])
+        updated = replace(updated, endpoint=endpoint)
     warnings = store_update(
         tx,
         service,
@@ -86,7 +91,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         skips_rollout=changeset.skips_canary,
     )
     changeset.hazards += check_write_hazards(tx, service, updated)
-    changeset.hazards += list_guard_hazards(service.spec, spec)
+    changeset.hazards += [] if is_renamed else list_guard_hazards(service.spec, spec)
     rollout = active_rollout(tx, service.id)
     has_no_replicas = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
     # With zero replicas, complete the rollout now, unless the autoscaler will add the first task.

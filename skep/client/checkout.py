@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from skep.api.types.stacks import DIRTY_SUFFIX
+from skep.api.types.stacks import DIRTY_SUFFIX, CommitOrder
 from skep.process.times import SECOND_NS
 from skep.process.version import find_git_dir, read_head
 
@@ -42,6 +42,19 @@ def describe_checkout(directory: Path) -> str:
                 is_clean = _matches_index(root, git_dir) if changes is None else not changes
                 return commit if is_clean else commit + DIRTY_SUFFIX
     return ""
+
+
+def compare_commits(directory: Path, commit: str, other: str) -> CommitOrder | None:
+    """Return a commit's position relative to another; None if they are equal or Git cannot tell."""
+    commit = commit.removesuffix(DIRTY_SUFFIX)
+    if commit == other or not (_COMMIT.fullmatch(commit) and _COMMIT.fullmatch(other)):
+        return None
+    base = _run_git(directory, "merge-base", commit, other)
+    if base in (commit, other):
+        return CommitOrder.BEHIND if base == commit else CommitOrder.AHEAD
+    is_complete = _run_git(directory, "rev-parse", "--is-shallow-repository") == "false"
+    is_known = is_complete and _run_git(directory, "cat-file", "-e", commit) is not None
+    return CommitOrder.DIVERGED if is_known else None
 
 
 def _run_git(root: Path, *arguments: str) -> str | None:

@@ -113,7 +113,7 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
         and not list_overlays(tx, spec)
     ):
         raise HTTP_TARGET_PORT.error(_NEEDS_OVERLAY_REASON)
-    hosts, ports = _get_host_paths(spec), _find_conflicting_ports(spec)
+    hosts, ports = get_host_paths(spec), _find_conflicting_ports(spec)
     if hosts and ports:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)
     if not hosts and not ports:
@@ -121,7 +121,7 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     keys = [*map(format_host_key, list_host_names(spec.Labels))]
     keys += list_port_keys((HTTP_PORT, HTTPS_PORT)) if hosts else [ANY_HOST_KEY]
     for other, other_spec in _iter_other_specs(tx, keys, service_id):
-        other_hosts = _get_host_paths(other_spec)
+        other_hosts = get_host_paths(other_spec)
         if conflicting_hosts := hosts & other_hosts:
             raise HostTaken(min(conflicting_hosts), other.spec.Name)
         if ports and other_hosts:
@@ -139,7 +139,7 @@ def _iter_other_specs(
             yield other, spec
 
 
-def _get_host_paths(spec: ServiceSpec) -> set[str]:
+def get_host_paths(spec: ServiceSpec) -> set[str]:
     """Return each of a spec's host rules as `NAME/PATH`."""
     settings = http_settings(spec.Labels)
     return set() if settings is None else {rule.name + rule.path for rule in settings.hosts}

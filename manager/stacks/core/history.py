@@ -23,6 +23,7 @@ from manager.upgrades.core.features import REVISION_NOTES, FeatureUnavailable
 from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, CHECKOUT_COMMITS, SECOND_ROLLBACK
 from skep.api.errors import InvalidArgument
 from skep.api.types.stacks import (
+    DIRTY_SUFFIX,
     MAX_COMMIT_LENGTH,
     MAX_MESSAGE_LENGTH,
     DeployState,
@@ -50,9 +51,16 @@ def get_settings(view: View | Transaction, stack: str) -> StackSettings:
     latest = find_latest(view, stack)
     return StackSettings(
         Defaults=get_defaults(view, stack),
+        DeployedCommit=next(reversed(list_deployed_commits(view, stack)), ""),
         IsNew=latest is None and not list_services(view, stack),
         Project=(latest and latest.project) or StackProject(),
     )
+
+
+def list_deployed_commits(view: View | Transaction, stack: str) -> list[str]:
+    """Return the commits of a stack's deployed revisions, oldest first."""
+    deployed = (r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED)
+    return [r.commit.removesuffix(DIRTY_SUFFIX) for r in deployed if r.commit]
 
 
 def find_matching_revision(

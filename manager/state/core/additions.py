@@ -28,6 +28,7 @@ from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from skep.api.types.access import AccessScope
+from skep.api.types.stacks import StackDeployRequest
 from skep.api.types.tasks import TaskStatus
 from skep.api.types.volume_steps import Snapshot
 from skep.api.wire_version import Additions, compute_min_version
@@ -73,6 +74,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "offline_since_ns": 4,
         "wireguard": 4,
     },
+    StackDeployRequest: {"Accept": 5, "CommitOrders": 5},
     SavedContent: {"replaced_ns": 4},
     StackRevision: {
         "step": 4,

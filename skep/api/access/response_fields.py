@@ -361,6 +361,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed"),
     },
     "skep.api.types.stacks": {
+        "StackSettings": classify("DeployedCommit"),
         "StackProject": classify("Dialect Directory Folders"),
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
         "TaskForecast": classify("Unplaced"),

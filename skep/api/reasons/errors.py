@@ -26,6 +26,7 @@ class ErrorReason(StrEnum):
     NAMES_A_SERVICE = auto()
     """The request needs a container or a task."""
     DEPLOY_IN_PROGRESS = auto()
+    BLOCKING_HAZARDS = auto()
 
 
 parse_error_message: Final = create_parser(
@@ -41,5 +42,6 @@ parse_error_message: Final = create_parser(
         ErrorReason.NO_SUCH_TASK: r"\Ano such task",
         ErrorReason.NAMES_A_SERVICE: "it is a service",
         ErrorReason.DEPLOY_IN_PROGRESS: r"\Arevision \d+ of stack \S+ is still ",
+        ErrorReason.BLOCKING_HAZARDS: r"\Astack \S+ was not changed, because of blocking hazards",
     }
 )

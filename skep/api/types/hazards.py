@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
 from typing import Final
 
@@ -55,3 +56,24 @@ class Hazard(Struct, frozen=True, kw_only=True):
         subject = self.Object.partition(" ")[2].removeprefix(f"{stack}_")
         digest = hashlib.sha256("\0".join(map(str, facts)).encode()).hexdigest()
         return replace(self, Name=f"{self.Kind}:{subject}:{digest[:_DIGEST_LENGTH]}")
+
+
+def list_unaccepted(hazards: Iterable[Hazard], accepted: Collection[str]) -> list[Hazard]:
+    """Return the blocking hazards whose names are not accepted."""
+    return [hazard for hazard in hazards if hazard.Name and hazard.Name not in accepted]
+
+
+def format_accept_flags(hazards: Iterable[Hazard]) -> str:
+    """Return the flags that accept blocking hazards."""
+    return " ".join(dict.fromkeys(f"--accept {hazard.Name}" for hazard in hazards))
+
+
+def describe_stop(stack: str, hazards: Sequence[Hazard]) -> str:
+    """Return the error for unaccepted hazards. It is complete, since old clients only print it."""
+    return "\n".join(
+        [
+            f"stack {stack} was not changed, because of blocking hazards:",
+            *(f"Hazard ({h.Kind}): {h.Object}: {h.Message}\n  Remedy: {h.Remedy}" for h in hazards),
+            f"If that is intended, add {format_accept_flags(hazards)} (Skep 0.5.0 or newer)",
+        ]
+    )

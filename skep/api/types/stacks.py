@@ -91,6 +91,15 @@ class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ExternalConfigs: list[str] = field(default_factory=list)
 
 
+class CommitOrder(StrEnum):
+    """The position of a checkout relative to another commit."""
+
+    AHEAD = "ahead"
+    BEHIND = "behind"
+    DIVERGED = "diverged"
+    """Neither commit is known to be an ancestor of the other, although the history is complete."""
+
+
 class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The body of a request for a plan or a deploy.
 
@@ -108,6 +117,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     unset, the stack's defaults apply. If false, new secret values survive a failed deploy.
     DeniedServices: the services whose registry denied access because the client is not logged in.
     Project: the settings that later clients use to load the files; null keeps the stored settings.
+    Accept: the names of the blocking hazards that do not stop this deploy.
+    CommitOrders: the checkout's `CommitOrder` relative to a deployed commit, by that commit.
     Notes: the client's notes on the files. The response has them too, before the managers' notes.
     ShowsNotes: the client prints the response's new notes, so later plans need not repeat them.
     """
@@ -126,6 +137,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RestoreSecrets: bool | None = None
     DeniedServices: list[str] = field(default_factory=list)
     Project: StackProject | None = None
+    Accept: list[str] = field(default_factory=list)
+    CommitOrders: dict[str, str] = field(default_factory=dict)
     Notes: list[PlanNote] = field(default_factory=list)
     ShowsNotes: bool = False
 
@@ -135,6 +148,7 @@ class StackSettings(Struct, frozen=True, kw_only=True):
 
     Defaults: StackDefaults = StackDefaults.V0_3
     IsNew: bool = False
+    DeployedCommit: str = ""
     Project: StackProject = field(default_factory=StackProject)
 
 
@@ -143,10 +157,12 @@ class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True
 
     RestoreSecrets: whether secrets are rolled back too. If unset, the stack's defaults apply.
     Immediate: replace all tasks at once, without waiting for old tasks' stop delays or streams.
+    Accept: the names of the blocking hazards that do not stop this rollback.
     """
 
     Revision: int = 0
     Immediate: bool = False
+    Accept: list[str] = field(default_factory=list)
     Message: str = ""
     Deadline: int = DEFAULT_DEADLINE_NS
     RestoreSecrets: bool | None = None

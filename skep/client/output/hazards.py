@@ -19,3 +19,5 @@ def print_hazards(hazards: Iterable[Hazard]) -> None:
     for hazard in hazards:
         title = colored(f"Hazard ({hazard.Kind}):", "red")
         print_error(f"{title} {hazard.Object}: {hazard.Message}\n  Remedy: {hazard.Remedy}")
+        if hazard.Name:
+            print_error(f"  Name: {hazard.Name}")

@@ -131,7 +131,9 @@ def check_write_hazards(state: State, old: Service, new: Service) -> list[Hazard
     # Only warn for a bind mount, as 0.4.0 did.
     if revisions and is_backend and is_volume:
         raise InvalidSpec(f"{message}: {remedy}")
-    return [build_data_hazard(name, message, remedy)]
+    hazard = build_data_hazard(name, message, remedy)
+    # A service that depends on another keeps its records there, and only files here.
+    return [hazard if parse_dependencies(new.spec) else hazard.as_blocking("replicas", source)]
 
 
 def _is_multi_replica(spec: ServiceSpec) -> bool:

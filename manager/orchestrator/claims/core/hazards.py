@@ -25,6 +25,8 @@ from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
+from skep.api.databases import get_program_image, is_database, is_database_server
+from skep.api.mount_targets import clean_target
 from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
@@ -50,7 +52,10 @@ def iter_hazards(
                 message = (
                     f"it is removed, and leaves {_describe_data(state, claim, claim.volumes[0])}"
                 )
-                yield build_data_hazard(name, message, _suggest_keeping_data(claim.volumes[0]))
+                hazard = build_data_hazard(name, message, suggest_keeping_data(claim.volumes[0]))
+                may_be_renamed = bool(after.keys() - before.keys())
+                is_harmful = may_be_renamed or _holds_lasting_data(slot, claim.volumes[0])
+                yield hazard.as_blocking("removed", *claim.volumes) if is_harmful else hazard
     for name in declared:
         if (new := after[name]) is not None:
             yield from _iter_missing_volume_hazards(state, before.get(name), new)
@@ -123,11 +128,41 @@ def _iter_claim_hazards(
     mounts = [mount for mount in old.mounts if mount.source in claim.volumes]
     if not mounts and claim.slot and claim.volumes and not keeps_claim:
         message = f"its tasks no longer get {_describe_data(state, claim, claim.volumes[0])}"
-        yield build_data_hazard(old.name, message, _suggest_keeping_data(claim.volumes[0]))
+        hazard = build_data_hazard(old.name, message, suggest_keeping_data(claim.volumes[0]))
+        is_harmful = new is not None or runs_database(old.spec)
+        yield hazard.as_blocking("replaced", *claim.volumes) if is_harmful else hazard
     for mount in mounts:
         data = _describe_data(state, claim, mount.source)
         if change := _describe_change(new, mount, data, keeps_claim=keeps_claim):
-            yield build_data_hazard(old.name, *change)
+            hazard = build_data_hazard(old.name, *change)
+            successors = [
+                (m.Type, m.Source or "", m.Target)
+                for m in (list_mounts(new.spec.TaskTemplate) if new else ())
+                if m.Source == mount.source or clean_target(m.Target) == mount.target
+            ]
+            is_replaced = any(source for _, source, _ in successors)
+            if mount.is_written and (is_replaced or _holds_lasting_data(old, mount.source)):
+                hazard = hazard.as_blocking(mount.source, mount.target, new is None, *successors)
+            yield hazard
+
+
+def _holds_lasting_data(slot: VolumeConsumer, source: str) -> bool:
+    """Return False for read-only data, and for an unnamed volume, as of `node_modules`."""
+    return runs_database(slot.spec) or any(
+        mount.source == source and mount.is_written and mount.kind is not DataKind.ANONYMOUS
+        for mount in slot.mounts
+    )
+
+
+def runs_database(spec: ServiceSpec) -> bool:
+    """Return whether a service's command or one of its mounts shows it to be a database."""
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None:
+        return False
+    image = get_program_image(container.Image, spec.Labels)
+    return is_database_server(image, [*container.Command, *container.Args]) or any(
+        not mount.ReadOnly and is_database(image, mount.Target) for mount in container.Mounts
+    )
 
 
 def _describe_change(
@@ -151,8 +186,8 @@ def _describe_change(
     successor = next((m for m in new.mounts if m.target == mount.target), None)
     if successor is not None:
         message = f"it gets {describe_data(successor.source)} at {mount.target}, instead of {data}"
-        return message, _suggest_keeping_data(mount.source)
-    return f"it no longer mounts {data}", _suggest_keeping_data(mount.source)
+        return message, suggest_keeping_data(mount.source)
+    return f"it no longer mounts {data}", suggest_keeping_data(mount.source)
 
 
 def _iter_missing_volume_hazards(
@@ -194,7 +229,8 @@ def _describe_data(state: State, claim: Claim, source: str) -> str:
     return f"{describe_data(source)} on {get_hostname(state, claim)}"
 
 
-def _suggest_keeping_data(source: str) -> str:
+def suggest_keeping_data(source: str) -> str:
+    """Return the remedy for a volume or a folder that a service no longer gets."""
     if source.startswith("/"):
         return f"to keep the data, mount {source}, or copy it first"
     return f"to keep the data, mount a volume with `name: {source}`; it is not deleted"

@@ -180,10 +180,12 @@ def _describe_body(body: object) -> Details:
             images = dict.fromkeys(filter(None, map(_get_image, body.Spec.Services)))
             details = {"images": list(images), "prune": body.Prune}
             details["restore_secrets"] = bool(body.RestoreSecrets)
+            details["accept"] = body.Accept
         case OneOffRequest():
             details = {"command": [*body.Entrypoint, *body.Cmd], "as": body.User, "slot": body.Slot}
         case StackRollbackRequest():
             details = {"to": body.Revision, "restore_secrets": bool(body.RestoreSecrets)}
+            details["accept"] = body.Accept
         case NodeSpec():
             details = {"role": body.Role, "availability": body.Availability}
         case NetworkConnectRequest() | NetworkDisconnectRequest():

@@ -26,6 +26,7 @@ from skep.client.builds.plan import (
     with_flags,
 )
 from skep.client.builds.source import read_source
+from skep.client.commands.stacks.hazards import confirm_hazards
 from skep.client.commands.stacks.hotfix import downgrade_busy_error
 from skep.client.commands.stacks.images import ImageLookup
 from skep.client.compose.core.builds import ServiceBuild
@@ -134,6 +135,7 @@ def _check_plan(
             f"stack {stack}, its file or its source has changed since plan {request.PlanID}: "
             "plan again"
         )
+    confirm_hazards(args, plan)
 
 
 def _fetch_plan(api: ApiClient, request: StackDeployRequest) -> StackPlan:

@@ -1,6 +1,7 @@
 """`skep stack plan`, `deploy` and `rollback`: preview or apply a change to a whole stack.
 
-A *hazard* is a warning that the change may cause downtime or data loss.
+A *hazard* is a warning that the change may cause downtime or data loss. A *blocking* hazard stops
+the change until the user accepts it (hazards.py).
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_4 import STACK_BUILDS
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.reasons.errors import ErrorReason
@@ -24,7 +26,6 @@ from skep.api.types.stacks import (
     DeployState,
     PlannedPhase,
     StackDeployRequest,
-    StackDeployResponse,
     StackPlan,
     StackRollbackRequest,
     StackSpec,
@@ -42,13 +43,14 @@ from skep.client.commands.stacks.format import (
     format_plan,
     format_rollback_plan,
 )
+from skep.client.commands.stacks.hazards import add_accept_flag, report_stops, send_confirmed
 from skep.client.commands.stacks.hotfix import (
     add_hotfix_flags,
     apply_hotfix_flags,
     downgrade_busy_error,
     send_when_idle,
 )
-from skep.client.commands.stacks.notes import add_commit_flag, add_message_flag, with_notes
+from skep.client.commands.stacks.notes import add_commit_flag, add_message_flag, with_commit
 from skep.client.commands.stacks.plan_notes import add_all_notes_flag, report_notes, shows_notes
 from skep.client.commands.stacks.secrets import (
     add_secret_flags,
@@ -66,7 +68,11 @@ from skep.client.commands.stacks.watch import (
     watch_deploy,
 )
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.connection.node import is_change_disabled, require_flag_support
+from skep.client.connection.node import (
+    is_change_disabled,
+    require_flag_support,
+    require_level_support,
+)
 from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
@@ -109,6 +115,8 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
     add_show_values_flag(parser)
     add_all_notes_flag(parser)
     add_hotfix_flags(parser)
+    add_accept_flag(parser)
+    add_commit_flag(parser)
 
 
 def _add_build_flags(parser: argparse.ArgumentParser) -> None:
@@ -185,7 +193,7 @@ def _build_request(
         Notes=[*loaded.notes],
         ShowsNotes=shows_notes(args),
     )
-    return request, loaded, builds
+    return with_commit(request, args, settings.DeployedCommit), loaded, builds
 
 
 def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:
@@ -205,6 +213,11 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--detailed-exitcode", action="store_true", help="exit with 7 if there are changes"
     )
+    parser.add_argument(
+        "--fail-on-hazards",
+        action="store_true",
+        help="exit with 1 if there is a blocking hazard that --accept does not name",
+    )
     add_format_flags(parser, quiet_help="print only the plan's id, for `deploy --plan`")
 
 
@@ -213,6 +226,8 @@ def _plan(args: argparse.Namespace) -> int:
     request, loaded, builds = _build_request(api, args)
     request = apply_hotfix_flags(request, args)
     require_flag_support(api, _list_flags_since_0_4(args))
+    if args.fail_on_hazards:
+        require_level_support(api, CompatibilityLevel.V0_5, "--fail-on-hazards")
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
     plan = downgrade_busy_error(plan, args)
     if args.restore_secrets is False:
@@ -228,6 +243,7 @@ def _plan(args: argparse.Namespace) -> int:
         raise SkepError(
             "\n  ".join([f"a deploy of stack {plan.Stack} would be refused:", *plan.Errors])
         )
+    report_stops(args, plan)
     return ExitCode.CHANGES if plan.Changes and args.detailed_exitcode else ExitCode.OK
 
 
@@ -242,7 +258,6 @@ def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--plan", metavar="ID", help="deploy only if the changes still match this plan"
     )
-    add_commit_flag(parser)
     _add_progress_arguments(parser)
     add_stable_flag(parser)
 
@@ -255,7 +270,7 @@ def _deploy(args: argparse.Namespace) -> int:
     api = connect(args)
     request, loaded, builds = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
-    request = apply_hotfix_flags(with_notes(request, args), args)
+    request = apply_hotfix_flags(replace(request, Message=args.message), args)
     if builds is not None and builds.pending:
         from skep.client.commands.stacks.builds import build_images  # noqa: PLC0415 - slow to import
 
@@ -294,6 +309,7 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
     )
     add_secret_flags(parser)
     add_show_values_flag(parser)
+    add_accept_flag(parser)
     _add_progress_arguments(parser)
 
 
@@ -317,6 +333,7 @@ def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> i
         raise SkepError(
             "\n  ".join([f"a rollback of stack {plan.Stack} would be refused:", *plan.Errors])
         )
+    report_stops(args, plan)
     return ExitCode.OK
 
 
@@ -325,7 +342,7 @@ def _start_and_wait(
     args: argparse.Namespace,
     stack: str,
     verb: str,
-    body: object,
+    body: StackDeployRequest | StackRollbackRequest,
     *,
     loaded: LoadedStack | None = None,
 ) -> int:
@@ -334,7 +351,7 @@ def _start_and_wait(
     if args.restore_secrets is False:
         require_keep_secrets_support(api, stack, body)
     require_flag_support(api, _list_flags_since_0_4(args))
-    send = partial(api.post, api_path("stacks", stack, verb), StackDeployResponse, body=body)
+    send = partial(send_confirmed, api, args, stack, body)
     try:
         response = send_when_idle(api, args, stack, send)
     except SkepError as error:
@@ -393,7 +410,8 @@ def _check_reachable(api: ApiClient, stack: str) -> None:
 PLAN = Command(
     description="Show what a deploy would build and change: objects, fields, and the tasks that "
     "would be replaced or be unschedulable. Nothing is built or changed.\n\n"
-    "Exit codes: 0: the stack can be deployed; 1: a deploy would be refused; with "
+    "Exit codes: 0: the stack can be deployed; 1: a deploy would be refused, or "
+    "--fail-on-hazards has found a hazard; with "
     "--detailed-exitcode, 7: there are changes.",
     examples=(
         "skep stack plan -c shop.yml shop",

@@ -51,16 +51,21 @@ def _parse_text(text: str) -> str:
     return text.strip()
 
 
-def with_notes(request: StackDeployRequest, args: argparse.Namespace) -> StackDeployRequest:
-    """Add the message and the commit to a request. Without --commit, use the checkout's commit."""
-    from skep.client.checkout import describe_checkout  # noqa: PLC0415 - slow to import
+def with_commit(
+    request: StackDeployRequest, args: argparse.Namespace, deployed_commit: str
+) -> StackDeployRequest:
+    """Add --commit or else the checkout's commit, and its order relative to the deployed commit."""
+    from skep.client.checkout import compare_commits, describe_checkout  # noqa: PLC0415 - slow to import
 
-    if args.commit is not None:
-        return replace(request, Message=args.message, Commit=args.commit)
     separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
     first_file = (args.compose_file or os.environ.get("COMPOSE_FILE", "").split(separator))[0]
-    commit = "" if first_file == "-" else describe_checkout(Path(first_file).parent)
-    return replace(request, Message=args.message, CheckoutCommit=commit)
+    directory = Path(first_file).parent
+    if args.commit is not None:
+        request = replace(request, Commit=args.commit)
+    elif first_file != "-":
+        request = replace(request, CheckoutCommit=describe_checkout(directory))
+    order = compare_commits(directory, request.Commit or request.CheckoutCommit, deployed_commit)
+    return replace(request, CommitOrders={deployed_commit: order.value} if order else {})
 
 
 def format_notes(revision: StackHistoryEntry) -> Iterator[str]:

@@ -134,6 +134,10 @@ class Shop(Cluster):
     def plan(self, spec: StackSpec, **options: Any) -> StackPlan:
         return self.call(plan_stack(self.env, StackDeployRequest(Spec=spec, **options)))
 
+    def list_stops(self, spec: StackSpec, **options: Any) -> list[str]:
+        """Return the names of a deploy's blocking hazards."""
+        return [hazard.Name for hazard in self.plan(spec, **options).Hazards if hazard.Name]
+
     def start(self, spec: StackSpec, **options: Any) -> StackDeployResponse:
         return self.call(deploy_stack(self.env, StackDeployRequest(Spec=spec, **options), SYSTEM))
 

@@ -7,7 +7,7 @@ export function Hazards({ hazards }: { hazards: Hazard[] }) {
   return (
     <>
       {hazards.map((hazard) => (
-        <Notice key={`${hazard.Object} ${hazard.Message}`} tone="warning">
+        <Notice key={`${hazard.Object} ${hazard.Message}`} tone={hazard.Name ? "bad" : "warning"}>
           <p>
             <strong>{capitalize(hazard.Object)}:</strong> {hazard.Message}
           </p>

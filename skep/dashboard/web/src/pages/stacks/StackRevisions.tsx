@@ -101,12 +101,14 @@ export function RollBackStack(props: RollbackProps) {
 function RollbackDialog({ stack, revision, deploy }: RollbackProps) {
   const target = path`/stacks/${stack}/rollback`;
   const { plan, isBlocked } = useRollbackPlan(`${target}/plan`, { Revision: revision });
+  // The dialog shows these hazards. The managers refuse any other that has arisen since.
+  const accepted = plan.data?.Hazards.map((hazard) => hazard.Name).filter(Boolean) ?? [];
   async function run() {
     if (deploy) {
       const [newest] = await get<StackHistoryEntry[]>(path`/stacks/${stack}/revisions`);
       if (newest?.Number !== deploy || newest.EndedAt) throw new Error("that deploy has ended");
     }
-    return post(target, { Revision: revision });
+    return post(target, { Revision: revision, Accept: accepted });
   }
   return (
     <ActionDialog
@@ -115,8 +117,11 @@ function RollbackDialog({ stack, revision, deploy }: RollbackProps) {
           ? `Roll ${stack} back to its revision ${revision}?`
           : `Undo the deploy of ${stack}?`
       }
-      command={sh`skep stack rollback ${stack}` + (revision ? ` --to ${revision}` : "")}
-      confirm="Roll back"
+      command={[
+        sh`skep stack rollback ${stack}` + (revision ? ` --to ${revision}` : ""),
+        ...accepted.map((name) => sh`--accept ${name}`),
+      ].join(" ")}
+      confirm={accepted.length ? "Accept the hazards and roll back" : "Roll back"}
       isDangerous
       isWide
       isBlocked={isBlocked}

@@ -1,0 +1,105 @@
+"""Find the changes that separate a database from its files, or from the accounts in them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import PurePosixPath
+from typing import Final
+
+from manager.orchestrator.claims.core.hazards import build_data_hazard, runs_database
+from manager.stacks.core.hazards.variables import read_variables
+from manager.state.core.transaction import Transaction
+from manager.state.queries.mounts import list_mounts
+from manager.trust.core.checks import get_image
+from skep.api.databases import get_program_image
+from skep.api.mount_targets import clean_target
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import ServiceSpec
+
+# An env file often serves the whole stack, so each database is judged by its own variables only.
+_POSTGRES: Final = re.compile(r"postg|pgvector|timescale|pgdata")
+_INIT_VARIABLES: Final = {
+    _POSTGRES: re.compile(r"POSTGRES(QL)?_(PASSWORD|USER(NAME)?|DB|DATABASE)"),
+    re.compile(r"mysql|mariadb|percona"): re.compile(
+        r"(MYSQL|MARIADB)_((ROOT_)?PASSWORD|USER|DATABASE)"
+    ),
+    re.compile(r"mongo|/data/db"): re.compile(r"MONGO_INITDB_ROOT_(USERNAME|PASSWORD)"),
+}
+_DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
+_DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
+
+
+def is_init_variable(name: str) -> bool:
+    """Return whether a known database reads a variable only when it creates its files."""
+    return any(pattern.fullmatch(name) for pattern in _INIT_VARIABLES.values())
+
+
+def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
+    """Yield a blocking hazard for another data directory, and for other initial settings."""
+    if not _keeps_files(tx, old, new):
+        return
+    before, after = read_variables(tx, old), read_variables(tx, new)
+    identity = _identify_database(old, before)
+    if not identity:
+        return
+    old_directory = _find_directory(old, before, identity)
+    new_directory = _find_directory(new, after, identity)
+    if old_directory != new_directory:
+        setting = "PGDATA" if before.get("PGDATA") != after.get("PGDATA") else "its command"
+        yield build_data_hazard(
+            new.Name,
+            f"{setting} names another data directory, so the database starts without its data",
+            f"take back the change of {setting}, or move the files first",
+        ).as_blocking(old_directory, new_directory)
+        return
+    if names := _list_changed_settings(identity, before, after):
+        yield Hazard(
+            Kind=HazardKind.CREDENTIAL.value,
+            Object=f"service {new.Name}",
+            Message=f"{', '.join(names)} changes, but a database reads such a variable only at its "
+            "first start: clients that use the new value cannot connect",
+            Remedy="change it in the database first, as with PostgreSQL's ALTER ROLE or ALTER "
+            "DATABASE, or leave the variable as it is",
+        ).as_blocking(*names)
+
+
+def _keeps_files(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> bool:
+    old_sources, new_sources = (
+        {m.Source for m in list_mounts(s.TaskTemplate) if not m.ReadOnly and m.Type != "tmpfs"}
+        for s in (old, new)
+    )
+    return bool(old_sources & new_sources or tx.claims.count(unnamed=f"{new.Name}.1"))
+
+
+def _identify_database(spec: ServiceSpec, variables: Mapping[str, str]) -> str:
+    """Return a text that names a service's kind of database; "" if the service runs none."""
+    targets = [mount.Target for mount in list_mounts(spec.TaskTemplate) if not mount.ReadOnly]
+    if any(map(PurePosixPath(variables.get("PGDATA", "")).is_relative_to, targets)):
+        return "pgdata"
+    image = get_program_image(get_image(spec), spec.Labels)
+    return " ".join([image, *targets]) if runs_database(spec) else ""
+
+
+def _find_directory(spec: ServiceSpec, variables: Mapping[str, str], identity: str) -> str:
+    container = spec.TaskTemplate.ContainerSpec
+    command = " ".join([*container.Command, *container.Args]) if container else ""
+    if option := _DATA_OPTION.search(command):
+        return clean_target(option[1])
+    is_postgres = _POSTGRES.search(identity)
+    return clean_target(variables.get("PGDATA") or _DEFAULT_PGDATA) if is_postgres else ""
+
+
+def _list_changed_settings(
+    identity: str, before: Mapping[str, str], after: Mapping[str, str]
+) -> list[str]:
+    """Return the initial settings that get another value. A removed variable does no harm."""
+    user = before.get("POSTGRES_USER", "postgres")
+    renamed = {name.replace("MYSQL_", "MARIADB_"): value for name, value in before.items()}
+    known = {"POSTGRES_USER": user, "POSTGRES_DB": user, **renamed, **before}
+    patterns = [names for kind, names in _INIT_VARIABLES.items() if kind.search(identity)]
+    return sorted(
+        name
+        for name, value in after.items()
+        if value != known.get(name, "") and any(pattern.fullmatch(name) for pattern in patterns)
+    )

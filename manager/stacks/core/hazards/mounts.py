@@ -1,0 +1,79 @@
+"""Find the losses of data that claims do not show (orchestrator/claims/core/hazards.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from manager.orchestrator.claims.core.consumers import build_consumer, list_group_claims
+from manager.orchestrator.claims.core.hazards import build_data_hazard, suggest_keeping_data
+from manager.orchestrator.claims.core.mounts import to_data_mount
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim
+from manager.state.queries.mounts import list_mounts
+from manager.trust.core.checks import get_image
+from skep.api.databases import get_program_image, is_database
+from skep.api.labels.volume_use import get_volume_use
+from skep.api.mount_targets import clean_target, is_system_path
+from skep.api.types.claims import VolumeUse, describe_data
+from skep.api.types.containers import Mount
+from skep.api.types.hazards import Hazard
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
+
+
+def list_spec_claims(tx: Transaction, spec: ServiceSpec) -> list[Claim]:
+    """Return the claims on the data of a stack's service."""
+    consumer = build_consumer(spec, spec.Labels[NAMESPACE_LABEL], has_auto_claims=True)
+    return list_group_claims(tx, [consumer]) if consumer else []
+
+
+def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
+    """Yield a blocking hazard for each mount whose data the new spec cannot use as before.
+
+    Data has no bound claim on shared storage, in a global service, or if its node went down before
+    it reported the volume.
+    """
+    before, after = (
+        {clean_target(mount.Target): mount for mount in list_mounts(spec.TaskTemplate)}
+        for spec in (old, new)
+    )
+    if before == after:
+        return
+    claimed = {volume for claim in list_spec_claims(tx, old) for volume in claim.volumes}
+    image = get_program_image(get_image(old), old.Labels)
+    for target, mount in before.items():
+        data = to_data_mount(old, 1, mount)
+        has_claim = data is not None and data.source in claimed
+        if not mount.Source or mount.ReadOnly or not (has_claim or _holds_data(image, mount)):
+            continue
+        name, successor = describe_data(mount.Source), after.get(target)
+        nested = sorted(p for p in after.keys() - before.keys() if p.startswith(f"{target}/"))
+        if successor is None or successor.Source != mount.Source:
+            if has_claim and old.Name == new.Name:
+                continue
+            message = f"it no longer mounts {name} at {target}"
+            remedy = suggest_keeping_data(mount.Source)
+        elif successor.ReadOnly:
+            message = f"it mounts {name} read-only, so its writes to {target} fail"
+            remedy = "remove `ro`, unless the program only reads there"
+        elif _get_subpath(successor) != _get_subpath(mount):
+            message = f"it gets another subpath of {name} at {target}, without its data"
+            remedy = "keep the subpath, or move the files first"
+        elif hidden := next((path for path in nested if is_database(image, path)), ""):
+            message = f"its new mount at {hidden} hides the database's files in {name}"
+            remedy = "remove that mount, or copy the files into it first"
+        else:
+            continue
+        yield build_data_hazard(new.Name, message, remedy).as_blocking(
+            message, successor and (successor.Source, _get_subpath(successor))
+        )
+
+
+def _holds_data(image: str, mount: Mount) -> bool:
+    if mount.Type.lower() in ("volume", "cluster"):
+        return get_volume_use(mount) is not VolumeUse.CACHE
+    return is_database(image, mount.Target) and not is_system_path(mount.Source or "")
+
+
+def _get_subpath(mount: Mount) -> str:
+    return (mount.VolumeOptions.Subpath or "") if mount.VolumeOptions else ""

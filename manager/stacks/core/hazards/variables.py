@@ -1,0 +1,41 @@
+"""Read the variables that a service's tasks get, including those from secrets and configs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from manager.state.core.transaction import Transaction
+from skep.api.env_files import parse_env_secret
+from skep.api.errors import InvalidArgument
+from skep.api.labels.secret_variables import (
+    VariableSource,
+    find_env_files,
+    find_source,
+    find_sources,
+)
+from skep.api.types.services import ServiceSpec
+
+
+def read_variables(tx: Transaction, spec: ServiceSpec) -> dict[str, str]:
+    """Return a service's variables. `NAME_FILE` also gives `NAME` the content of that file."""
+    template = spec.TaskTemplate
+    variables: dict[str, str] = {}
+    for source in find_env_files(template, spec.Labels):
+        with suppress(InvalidArgument):  # the service's admission reports it
+            variables |= parse_env_secret(read_content(tx, source).encode())
+    for entry in template.ContainerSpec.Env if template.ContainerSpec else ():
+        name, _, value = entry.partition("=")
+        variables[name] = value
+    sources = find_sources(template, spec.Labels)
+    for name, path in variables.items():
+        if name.endswith("_FILE") and (file := find_source(template, path)):
+            sources[name.removesuffix("_FILE")] = file
+    return variables | {name: read_content(tx, s).rstrip("\r\n") for name, s in sources.items()}
+
+
+def read_content(tx: Transaction, source: VariableSource) -> str:
+    """Return the text of a secret or config; a placeholder if the managers do not have it."""
+    stored = tx.secrets.get(source.id) or tx.configs.get(source.id)
+    if stored is None or not stored.spec.Data:
+        return f"<{source.name}>"
+    return stored.spec.Data.decode(errors="replace")

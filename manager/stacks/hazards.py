@@ -1,0 +1,109 @@
+"""Run the checks of core/hazards, and stop a deploy or a rollback at a blocking hazard."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from manager.services.core.backup_settings import BackupSettings
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.ended_backups import iter_backup_hazards
+from manager.stacks.core.hazards.addresses import Specs, iter_host_hazards, iter_public_hazards
+from manager.stacks.core.hazards.checkout import find_checkout_hazard
+from manager.stacks.core.hazards.databases import iter_database_hazards
+from manager.stacks.core.hazards.mounts import iter_mount_hazards
+from manager.stacks.core.history import list_deployed_commits
+from manager.stacks.core.members import take_snapshot
+from manager.stacks.renames import check_renamed_project, iter_empty_successor_hazards
+from manager.state.objects.stack import StackSnapshot
+from manager.state.queries.mounts import list_mounts
+from manager.state.queries.volume_ids import VolumeID
+from skep.api.behavior_changes.hazards import BLOCKING_HAZARDS
+from skep.api.errors import InvalidArgument
+from skep.api.types.hazards import Hazard, describe_stop, list_unaccepted
+from skep.api.types.stacks import StackDeployRequest
+
+
+class HazardsNotAccepted(InvalidArgument):
+    """A request has blocking hazards that it does not accept, and nothing was changed."""
+
+
+def add_deploy_hazards(
+    changeset: Changeset,
+    request: StackDeployRequest,
+    baseline: StackSnapshot,
+    backups: Mapping[VolumeID, BackupSettings],
+) -> None:
+    """Compare the written stack with its baseline, and with its earlier backup settings."""
+    tx = changeset.tx
+    if not baseline.services:
+        check_renamed_project(changeset, request.Spec.Services)
+    if changeset.errors or not changeset.changes:  # a refused service would look like a removed one
+        return
+    before, after = _list_specs(changeset, baseline)
+    _add_data_hazards(changeset, before, after)
+    declared = {spec.Name for spec in request.Spec.Services}
+    changeset.hazards += iter_empty_successor_hazards(tx, before, after, declared)
+    changeset.hazards += iter_public_hazards(before, after)
+    changeset.hazards += iter_host_hazards(tx, before, after, changeset.successors)
+    # A volume that is no longer mounted has its own blocking hazard.
+    unmounted = _list_volumes(before) - _list_volumes(after)
+    changeset.hazards += [
+        hazard if hazard.Object in unmounted else hazard.as_blocking(hazard.Message)
+        for hazard in iter_backup_hazards(tx, backups, changeset.list_pruned_services())
+    ]
+    if hazard := find_checkout_hazard(list_deployed_commits(tx, changeset.stack), request):
+        changeset.hazards.append(hazard)
+
+
+def add_rollback_hazards(changeset: Changeset, baseline: StackSnapshot) -> None:
+    """Compare the restored stack with its baseline.
+
+    The revision has run as a whole, so the loss of a later port or service does not block.
+    """
+    if changeset.errors:
+        return
+    before, after = _list_specs(changeset, baseline)
+    if after.keys() <= before.keys():  # otherwise, a service may return under its old name
+        removed = {f"service {name}" for name in before.keys() - after.keys()}
+        changeset.hazards = [
+            replace(hazard, Name="") if hazard.Object in removed else hazard
+            for hazard in changeset.hazards
+        ]
+    _add_data_hazards(changeset, before, after)
+    changeset.hazards += [replace(h, Name="") for h in iter_public_hazards(before, after)]
+
+
+def require_acceptance(
+    changeset: Changeset, planned: Iterable[Hazard], accepted: Collection[str]
+) -> None:
+    """Check the hazards of a transaction, and those of its plan. Errors: HazardsNotAccepted."""
+    hazards = {hazard.Name: hazard for hazard in (*planned, *changeset.list_hazards())}
+    unaccepted = list_unaccepted(hazards.values(), accepted)
+    if unaccepted and changeset.defaults.includes(BLOCKING_HAZARDS) and not changeset.errors:
+        raise HazardsNotAccepted(describe_stop(changeset.stack, unaccepted))
+    changeset.warnings += [
+        f"--accept {name} has no effect, since no hazard has this name: remove it"
+        for name in accepted
+        if name not in hazards
+    ]
+
+
+def _list_specs(changeset: Changeset, baseline: StackSnapshot) -> tuple[Specs, Specs]:
+    target = take_snapshot(changeset.tx, changeset.stack, without_ids=changeset.pruned_ids)
+    before, after = ({n: saved.spec for n, saved in s.services.items()} for s in (baseline, target))
+    return before, after
+
+
+def _list_volumes(specs: Specs) -> set[str]:
+    return {f"volume {m.Source}" for s in specs.values() for m in list_mounts(s.TaskTemplate)}
+
+
+def _add_data_hazards(changeset: Changeset, before: Specs, after: Specs) -> None:
+    tx = changeset.tx
+    for name, old in before.items():
+        new = after.get(changeset.successors.get(name, [name])[0])
+        if new is not None and new != old:
+            changeset.hazards += iter_mount_hazards(tx, old, new)
+            changeset.hazards += iter_database_hazards(tx, old, new)
