@@ -12,6 +12,9 @@ from manager.orchestrator.core.spec_versions import keep_count, with_new_spec
 from manager.orchestrator.core.updater import is_updating
 from manager.rollouts.core.changes import store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name
+from manager.secrets.core.revocations import (
+    reject_revoked_variables,
+)
 from manager.services.core.services import check_service_spec
 from manager.services.core.spec_diff import diff_specs, keep_equivalent_template
 from manager.services.create import add_service
@@ -178,6 +181,7 @@ def _find_service(changeset: Changeset, name: str) -> Service | None:
 
 def _create(changeset: Changeset, saved: SavedService) -> None:
     service_id, name = new_object_id(), saved.spec.Name
+    reject_revoked_variables(changeset.tx, changeset.stack, saved.spec)
     warnings = add_service(
         changeset.tx, service_id, saved.spec, saved.registry_auth, changeset.author
     )

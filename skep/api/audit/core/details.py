@@ -34,6 +34,7 @@ _DRY_RUNS: Final = frozenset(
         "StackRollbackPlan",
         "RevisionRollbackPlan",
         "SecretPlan",
+        "SecretVariablePlan",
         "ConfigPlan",
     }
 )
@@ -41,6 +42,7 @@ _SUMMARIZED_OPERATIONS: Final = frozenset(
     {
         *("ContainerPrune", "NetworkPrune", "VolumePrune", "StackDeploy", "StackRollback"),
         *("SecretRotate", "SecretRollback", "ConfigRotate", "ConfigRollback"),
+        "SecretVariableRotate",
     }
 )
 """The operations whose response reports a new revision, a new version, or removed objects."""
