@@ -22,7 +22,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.restore import Restore
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import RemovedValue, Secret
-from manager.state.objects.service import JobRun, Service
+from manager.state.objects.service import JobRun, Revision, Service
 from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
@@ -120,7 +120,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5},
     AccessSettings: {"former_scopes": 5, "handovers": 5},
     AccessScope: {"ID": 5, "InheritedStacks": 5},
-    Claim: {"source": 4, "reserved": 4, "restores": 5},
+    Claim: {"source": 4, "reserved": 4, "restores": 5, "first_start": 5},
+    Revision: {"stack_revision": 5},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }
 """The schema version that added each field, by Struct (stored objects and nested Structs)."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from hashlib import sha256
 
-from msgspec import field
+from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.restore import RestorePoint
@@ -19,6 +19,20 @@ def claim_id(service_name: str, slot: int) -> str:
 def source_claim_id(realm: str, source: str) -> str:
     """Return the id of the claim on a mount source; `realm` is a stack or service name."""
     return sha256(f"{realm}/{source}".encode()).hexdigest()[:25]
+
+
+class FirstStart(Struct, frozen=True, kw_only=True, gc=False):
+    """The task that initializes a new database in `source`, until that task is ready.
+
+    started_ns:   when its process started; 0 before that.
+    has_crashed:  it has ended by itself, and was not stopped or killed.
+    """
+
+    source: str
+    service_name: str
+    task_id: str
+    started_ns: int = 0
+    has_crashed: bool = False
 
 
 class Claim(StoredObject, frozen=True, kw_only=True):
@@ -46,6 +60,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     source: str = ""
     reserved: list[str] = field(default_factory=list)
     restores: dict[str, RestorePoint] = field(default_factory=dict)
+    first_start: FirstStart | None = None
 
     @property
     def sources(self) -> list[str]:

@@ -80,6 +80,7 @@ class Revision(StoredObject, frozen=True, kw_only=True):
 
     `number` counts the service's revisions from 1. Tasks of the revision have its `spec_version`.
     `author` is the user that requested the change, "" if unknown.
+    `stack_revision` is the number of the stack's revision that made the change; 0 for none.
     """
 
     service_id: str = ""
@@ -88,3 +89,4 @@ class Revision(StoredObject, frozen=True, kw_only=True):
     spec: ServiceSpec = field(default_factory=ServiceSpec)
     registry_auth: str = ""
     author: str = ""
+    stack_revision: int = 0

@@ -1,0 +1,111 @@
+"""Record in a claim whether a new database has completed its first start.
+
+              task assigned           process starts             task is ready
+    no record ────────────► expected ───────────────► in progress ────────────► no record
+                                                           │ task ends              ▲
+                                                           ▼                        │
+                                                      interrupted ──────────────────┘
+                                                                 a deploy names it, or a restore
+
+A later task that becomes ready proves nothing, since it skips the initialization.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.orchestrator.claims.core.consumers import (
+    State,
+    VolumeConsumer,
+    list_consumer_claims,
+)
+from manager.reporting.finding import FindingSubject
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim, FirstStart
+from manager.state.objects.task import Task
+from skep.api.databases import get_program_image
+from skep.api.first_starts import FIRST_START_LABEL, initializes_database
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.claims import describe_data
+from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.tasks import TaskState
+
+_KILL_REASONS: Final = (TaskReason.UNHEALTHY, TaskReason.NODE_RESTARTED, TaskReason.OUT_OF_MEMORY)
+
+
+def expect_first_start(tx: Transaction, consumer: VolumeConsumer, task: Task) -> dict[str, str]:
+    """Mark the new databases of a task that is being assigned, and return the task's labels."""
+    container, labels = task.spec.ContainerSpec, dict[str, str]()
+    is_replica = task.job_iteration is None and task.one_off is None
+    if container is None or not is_replica or not consumer.has_auto_claims:
+        return labels
+    image = get_program_image(container.Image, task.service_labels)
+    for claim in list_consumer_claims(tx, consumer):
+        new = [m for m in consumer.mounts if m.is_written and _is_unused(claim, m.source)]
+        labels |= {FIRST_START_LABEL: ""} if new else {}
+        command = [*container.Command, *container.Args]
+        mount = next((m for m in new if initializes_database(image, command, m.target)), None)
+        if mount is not None and tx.schema >= FIELDS[Claim]["first_start"]:
+            start = FirstStart(source=mount.source, service_name=task.service_name, task_id=task.id)
+            tx.claims.update(replace(claim, first_start=start))
+    return labels
+
+
+def _is_unused(claim: Claim, source: str) -> bool:
+    start = claim.first_start
+    return source in claim.reserved or bool(
+        start and start.source == source and not start.started_ns
+    )
+
+
+def record_first_start(tx: Transaction, old: Task, task: Task) -> None:
+    """Handle a task's status report: begin, complete or interrupt its first start."""
+    if FIRST_START_LABEL not in task.service_labels or old.status.State >= TaskState.RUNNING:
+        return
+    state = task.status.State
+    for claim in [c for c in tx.claims if c.first_start and c.first_start.task_id == task.id]:
+        assert claim.first_start is not None
+        if state is TaskState.RUNNING:
+            tx.claims.update(replace(claim, first_start=None))
+        elif state in (TaskState.STARTING, TaskState.FAILED):
+            has_crashed = state is TaskState.FAILED and task.reasons.isdisjoint(_KILL_REASONS)
+            started_ns = claim.first_start.started_ns or tx.now_ns
+            start = replace(claim.first_start, started_ns=started_ns, has_crashed=has_crashed)
+            tx.claims.update(replace(claim, first_start=start))
+
+
+def iter_unfinished(state: State) -> Iterator[tuple[Claim, FirstStart, Task | None]]:
+    """Yield each first start that has begun, with its task; None if it was interrupted."""
+    for claim in state.claims:
+        if (start := claim.first_start) and start.started_ns and start.source in claim.volumes:
+            task = state.tasks.get(start.task_id)
+            is_active = task is not None and task.status.State < TaskState.RUNNING
+            is_wanted = task is not None and task.desired_state <= TaskState.RUNNING
+            yield claim, start, task if is_active and is_wanted else None
+
+
+def describe_interruption(start: FirstStart) -> str:
+    """Describe the state in which an interrupted first start has left its data."""
+    event = "failed" if start.has_crashed else "was stopped"
+    return (
+        f"{describe_data(start.source)} may be half initialized: {start.service_name} {event} "
+        "during its first start, and a database does not run its init scripts again"
+    )
+
+
+def check_first_starts(view: View) -> Iterator[Finding]:
+    """Warn of each service whose first start was interrupted."""
+    for _, start, task in iter_unfinished(view):
+        service = view.services.find(name=start.service_name)
+        if task is None and service is not None and not service.is_removed:
+            yield FindingSubject("service", start.service_name).report(
+                FindingLevel.WARNING,
+                "half-initialized",
+                describe_interruption(start),
+                f"skep service logs {start.service_name}",
+            )

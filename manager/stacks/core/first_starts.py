@@ -1,0 +1,91 @@
+"""Let a new database finish its first start before a rollback, and name an interrupted one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.first_starts import describe_interruption, iter_unfinished
+from manager.orchestrator.claims.core.mounts import list_data_mounts
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import FirstStart
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from manager.state.queries.stacks import list_services
+from skep.api.labels.guards import list_ports
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.process.times import MINUTE_NS
+
+_GRACE_NS: Final = 2 * MINUTE_NS
+
+
+def list_spared_services(state: State, revision: StackRevision, now_ns: int) -> list[Service]:
+    """Return the new databases that a rollback does not remove yet, since they are initializing."""
+    grace_ns = min(_GRACE_NS, revision.deadline_ns // 2)
+    ids = {
+        task.service_id
+        for _, start, task in iter_unfinished(state)
+        if task is not None and now_ns < start.started_ns + grace_ns
+    }
+    services = (state.services.get(id_) for id_ in revision.created_ids if id_ in ids)
+    # A restored service may need its port back.
+    needed_ports = {
+        p.PublishedPort
+        for saved in revision.baseline.services.values()
+        for p in list_ports(saved.spec)
+    }
+    return [
+        service
+        for service in filter(None, services)
+        if not service.is_removed
+        and needed_ports.isdisjoint(port.PublishedPort for port in list_ports(service.spec))
+    ]
+
+
+def list_interruptions(state: State, revision: StackRevision) -> list[str]:
+    """Describe the first starts that were interrupted during a deploy."""
+    return [
+        describe_interruption(start)
+        for claim, start, task in iter_unfinished(state)
+        if task is None and claim.owner == revision.stack
+        if start.started_ns >= revision.meta.created_ns
+    ]
+
+
+def iter_first_start_hazards(state: State, stack: str) -> Iterator[Hazard]:
+    """Yield a hazard for each half-initialized database that a stack mounts."""
+    for claim, start, task in iter_unfinished(state):
+        if (
+            task is None
+            and claim.owner == stack
+            and any(
+                mount.source == start.source
+                for service in list_services(state, stack)
+                for mount in list_data_mounts(service.spec, claim.slot or 1)
+            )
+        ):
+            yield _build_hazard(start, stack)
+
+
+def forget_interruptions(tx: Transaction, stack: str, shown: Collection[Hazard]) -> None:
+    """Clear the interrupted first starts whose hazards a deploy has passed."""
+    messages = {hazard.Message for hazard in shown}
+    for claim, start, task in [*iter_unfinished(tx)]:
+        if task is None and claim.owner == stack and describe_interruption(start) in messages:
+            tx.claims.update(replace(claim, first_start=None))
+
+
+def _build_hazard(start: FirstStart, stack: str) -> Hazard:
+    is_folder = start.source.startswith("/")
+    reset = "empty the folder" if is_folder else f"run `skep volume rm {start.source}`"
+    hazard = Hazard(
+        Kind=HazardKind.DATA,
+        Object=f"service {start.service_name}",
+        Message=describe_interruption(start),
+        Remedy=f"if it holds no data that you need, {reset} while no service mounts it",
+    )
+    # Most crashes come before the first write, as with a missing password.
+    return hazard if start.has_crashed else hazard.as_blocking(start.task_id, stack=stack)
