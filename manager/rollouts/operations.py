@@ -23,7 +23,8 @@ from manager.rollouts.env import RolloutsEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
-from manager.state.queries.rollouts import describe, is_halted, is_latest_update
+from manager.state.queries.releases import find_release
+from manager.state.queries.rollouts import describe_for_user, is_halted, is_latest_update
 from manager.state.queries.task_state import keeps_running
 from manager.state.refs import resolve_service
 from skep.api.errors import Conflict, NotFound
@@ -131,14 +132,17 @@ async def control_rollout(
 
     def change(tx: Transaction) -> None:
         rollout = resolve_rollout(tx, ref)
+        service = tx.services.require(rollout.id)
         if revision not in (0, rollout.canary):
-            raise StaleRollout("revision", revision, rollout.canary)
+            is_ambiguous = find_release(tx, service, rollout.canary) is not None
+            field = "the service's own revision" if is_ambiguous else "revision"
+            raise StaleRollout(field, revision, rollout.canary)
         if step not in (0, rollout.step + 1):
             raise StaleRollout("step", step, rollout.step + 1)
         if state_id:
             checks = get_rollout_metrics(env.store.view(), rollout, env.rollout_collector()).checks
             if state_id != compute_state_id(rollout, checks):
-                raise UnseenRolloutState(rollout, checks)
+                raise UnseenRolloutState(describe_for_user(tx, service, rollout), checks)
         updated = apply_command(rollout, command, tx.now_ns)
         if updated.step > rollout.step:
             check_smoke_test_passed(tx, rollout)
@@ -160,11 +164,9 @@ class StaleRollout(Conflict):
 class UnseenRolloutState(Conflict):
     """The rollout's state differs from the state that the user last saw."""
 
-    def __init__(self, rollout: Rollout, checks: list[RolloutCheck]) -> None:
+    def __init__(self, state: str, checks: list[RolloutCheck]) -> None:
         failures = "".join(f"; {check.Name} is failing" for check in checks if is_failing(check))
-        super().__init__(
-            f"the rollout has changed since you looked at it: {describe(rollout)}{failures}"
-        )
+        super().__init__(f"the rollout has changed since you looked at it: {state}{failures}")
 
 
 def resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
@@ -192,6 +194,8 @@ def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
         Share=rollout.share,
         StableRevision=rollout.stable,
         NewRevision=rollout.canary,
+        StableRelease=find_release(view, service, rollout.stable),
+        NewRelease=find_release(view, service, rollout.canary),
         Since=to_api_time(rollout.since_ns),
         StableTasks=sum(map(keeps_running, stable_tasks)),
         NewTasks=sum(map(keeps_running, canary_tasks)),

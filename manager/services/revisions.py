@@ -34,6 +34,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Revision, Service
+from manager.state.queries.releases import find_release
 from manager.state.queries.revisions import record_revision, revisions_of
 from manager.state.queries.rollouts import (
     active_rollout,
@@ -80,6 +81,7 @@ async def list_revisions(env: TrustEnv, ref: str) -> list[ServiceRevision]:
             Author=revision.author,
             IsCurrent=revision is revisions[-1],
             Spec=revision.spec,
+            Release=find_release(view, service, revision.number),
         )
         for revision in reversed(revisions)
     ]

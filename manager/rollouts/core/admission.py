@@ -13,6 +13,7 @@ from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
+from manager.state.queries.releases import name_revision
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import find_started_rollout, stable_service
 from skep.api.cluster_errors import InvalidSpec
@@ -46,8 +47,8 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
         )
     if previous is not None and _retries_aborted_revision(tx, service, previous):
         warnings.append(
-            f"this version was aborted as revision {previous.canary}, and is tried again: "
-            f"{previous.reason}"
+            f"this version was aborted as {name_revision(tx, service, previous.canary)}, "
+            f"and is tried again: {previous.reason}"
         )
     return warnings
 

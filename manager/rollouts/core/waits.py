@@ -11,14 +11,14 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
-from manager.state.queries.rollouts import describe
+from manager.state.queries.rollouts import describe_for_user
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 
 
 def describe_with_wait(view: View | Transaction, service: Service, rollout: Rollout) -> str:
     """Return a rollout's state as text, followed by the reason why a new task waits, if any."""
-    return describe(rollout) + describe_wait(view, service, rollout)
+    return describe_for_user(view, service, rollout) + describe_wait(view, service, rollout)
 
 
 def describe_wait(view: View | Transaction, service: Service, rollout: Rollout) -> str:

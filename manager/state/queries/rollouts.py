@@ -16,6 +16,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import FULL_SHARE, Rollout, RolloutState
 from manager.state.objects.service import Revision, Service
+from manager.state.queries.releases import name_revision
 from manager.state.queries.revisions import get_revision
 from skep.api.labels.table.rollouts import FULL_SET, MATCH_SHARE
 from skep.api.labels.tasks import with_task_labels
@@ -95,16 +96,21 @@ def is_latest_update(service: Service, rollout: Rollout) -> bool:
 
 def describe(rollout: Rollout) -> str:
     """Return a rollout's state as text."""
-    return " ".join(_description_parts(rollout))
+    return " ".join(_description_parts(rollout, f"revision {rollout.canary}"))
 
 
-def _description_parts(rollout: Rollout) -> Iterator[str]:
+def describe_for_user(view: View | Transaction, service: Service, rollout: Rollout) -> str:
+    """Return a rollout's state as text, with the stack's revision if a deploy has started it."""
+    return " ".join(_description_parts(rollout, name_revision(view, service, rollout.canary)))
+
+
+def _description_parts(rollout: Rollout, revision: str) -> Iterator[str]:
     if rollout.is_finished:
         yield f"rollout {rollout.state}" + (f": {rollout.reason}" if rollout.reason else "")
         return
     yield f"step {rollout.step + 1}/{len(rollout.steps)}"
     yield f"({rollout.steps[rollout.step].share} %),"
-    yield f"{rollout.share} % of traffic is on revision {rollout.canary}: {rollout.state}"
+    yield f"{rollout.share} % of traffic is on {revision}: {rollout.state}"
     if rollout.reason:
         yield f"({rollout.reason})"
 

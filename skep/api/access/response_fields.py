@@ -332,6 +332,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceRollbackPlan": classify(Warnings=MESSAGE),
     },
     "skep.api.types.rollouts": {
+        "StackRelease": classify("Commit Message"),
         "RolloutSide": classify("Side"),
         "RolloutCheck": classify("Name State Values", Message=MESSAGE),
         "RolloutResult": classify("Strategy State StableImage NewImage StartedAt EndedAt", Reason=MESSAGE),

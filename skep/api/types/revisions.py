@@ -5,18 +5,23 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from skep.api.types.hazards import Hazard
+from skep.api.types.releases import StackRelease
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackChange
 
 
 class ServiceRevision(Struct, frozen=True, kw_only=True):
-    """A past or current spec of a service. Author is "" if unknown."""
+    """A past or current spec of a service. Author is "" if unknown.
+
+    Release: the stack's revision that deployed the spec, if any.
+    """
 
     Number: int
     CreatedAt: str
     Author: str
     IsCurrent: bool
     Spec: ServiceSpec = field(default_factory=ServiceSpec)
+    Release: StackRelease | None = None
 
 
 class RevisionDiff(Struct, frozen=True, kw_only=True):

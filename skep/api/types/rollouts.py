@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from skep.api.types.releases import StackRelease
+
 
 class RolloutStep(Struct, frozen=True, kw_only=True):
     """A step of a rollout.
@@ -73,6 +75,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     StateID: changes with the revision, step and state, and when a check fails. It is "" until all
         managers run release 0.4.0 or later.
     NotificationError: the last notification of this rollout that was not delivered, and the cause.
+    StableRelease, NewRelease: the stack's revisions that deployed the service's two revisions.
     """
 
     Service: str
@@ -92,6 +95,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     IsStale: bool = False
     StateID: str = ""
     NotificationError: str = ""
+    StableRelease: StackRelease | None = None
+    NewRelease: StackRelease | None = None
     Sides: list[RolloutSide] = field(default_factory=list)
     Checks: list[RolloutCheck] = field(default_factory=list)
 

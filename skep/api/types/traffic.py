@@ -7,6 +7,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from skep.api.types.gateway import RequestCount
+from skep.api.types.releases import StackRelease
 
 MAX_REPORT_ROWS: Final = 1000
 """The most services, and the most tasks, in one report. The others follow in the next."""
@@ -70,6 +71,7 @@ class RevisionTraffic(Struct, frozen=True, kw_only=True):
 
     Revision: int
     Traffic: TrafficStats
+    Release: StackRelease | None = None
 
 
 class TrafficHistory(Struct, frozen=True, kw_only=True):

@@ -24,6 +24,7 @@ from manager.stacks.core.history import find_origin_revision
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Crash, CrashCause, CrashCount, Task
+from manager.state.queries.releases import find_release, name_deploy
 from manager.state.queries.revisions import revisions_of
 from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types.overview import Finding
@@ -156,6 +157,8 @@ def _describe_origin(reporter: ServiceReporter, task: Task) -> str:
     if task.spec == service.spec.TaskTemplate and (
         origin := find_origin_revision(view, stack, service)
     ):
-        return f", since revision {origin.number} of stack {stack}"
+        return f", since {name_deploy(origin)} of stack {stack}"
     numbers = [r.number for r in revisions_of(view, service.id) if r.spec.TaskTemplate == task.spec]
+    if numbers and (release := find_release(view, service, numbers[-1])):
+        return f", since revision {release.describe()} of stack {stack}"
     return f", since revision {numbers[-1]} of the service" if numbers else ""

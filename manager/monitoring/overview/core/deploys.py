@@ -16,7 +16,14 @@ from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
-from manager.state.queries.rollouts import describe, is_halted, is_latest_update, is_paused_manually
+from manager.state.queries.releases import name_deploy
+from manager.state.queries.rollouts import (
+    describe,
+    describe_for_user,
+    is_halted,
+    is_latest_update,
+    is_paused_manually,
+)
 from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -66,7 +73,7 @@ def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) ->
 
 
 def _report_rollout(view: View, service: Service, rollout: Rollout) -> Finding:
-    message, name = f"rollout at {describe(rollout)}", service.spec.Name
+    message, name = f"rollout at {describe_for_user(view, service, rollout)}", service.spec.Name
     subject = FindingSubject("service", name)
     if wait := describe_wait(view, service, rollout):
         command = suggest_ps_command(service.spec)
@@ -104,7 +111,7 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
             return _report_watch(revision, revision.watch, now_ns)
         case _:
             return None
-    message = f"revision {revision.number} {text}"
+    message = f"{name_deploy(revision)} {text}"
     message += f" (phase {revision.step.phase})" if revision.step else ""
     message += f": {revision.reason}" if revision.reason else ""
     command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
@@ -112,7 +119,7 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
 
 
 def _report_watch(revision: StackRevision, watch: WatchPeriod, now_ns: int) -> Finding | None:
-    subject, title = FindingSubject("stack", revision.stack), f"revision {revision.number}"
+    subject, title = FindingSubject("stack", revision.stack), name_deploy(revision)
     if watch.state is WatchState.WATCHING:
         end = to_api_time(watch.ends_ns // SECOND_NS * SECOND_NS)
         message = f"{title} is deployed, and is rolled back if it fails before {end}"

@@ -14,6 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from manager.orchestrator.core.crash_loops import STABLE_NS
+from manager.orchestrator.core.overlap import runs_same_application
 from manager.reporting.finding import format_span, join_names
 from manager.state.core.query import Rows, View
 from manager.state.core.secret_references import list_secret_and_config_ids
@@ -23,7 +24,8 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_disk_fault, is_unreachable, is_up, may_get_traffic
-from manager.state.queries.revisions import revisions_of
+from manager.state.queries.releases import name_deploy
+from manager.state.queries.revisions import find_revision_number, revisions_of
 from manager.state.queries.secret_versions import T, get_kind_name, get_original_name, list_versions
 from manager.state.queries.stacks import list_revisions, list_services
 from manager.state.queries.volume_operations import list_stops
@@ -104,10 +106,12 @@ class RecentChanges:
         window_ns: int = WINDOW_NS,
         *,
         is_local: bool = False,
+        old_task: Task | None = None,
     ) -> Explanation:
         """Return the last change before a problem that began at `started_ns`; empty if none fits.
 
         is_local:  the problem lies within a task, such as its memory, so no node explains it.
+        old_task:  the problem lies in this outdated task, which never ran the later releases.
         """
         stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
         own = [change for change in self._list_own(service.id) if change.kind is not _EXIT]
@@ -121,6 +125,8 @@ class RecentChanges:
             _Change(_STOP, operation.stopped_ns, f"the stop for the {operation.title}", service)
             for operation in (() if is_local else list_stops(self._view, service))
         ]
+        if old_task is not None:
+            changes = self._drop_later_releases(changes, service, old_task)
         changes = _select_candidates(changes, started_ns, window_ns)
 
         def rank(change: _Change) -> int:
@@ -132,6 +138,24 @@ class RecentChanges:
         when = _describe_age(best, started_ns)
         text = sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
         return Explanation(text, best.node_id if _precedes(best, started_ns) else "")
+
+    def _drop_later_releases(
+        self, changes: list[_Change], service: Service, task: Task
+    ) -> list[_Change]:
+        """Remove the application's updates that a task lacks. A migration may still break it."""
+        view, number = self._view, find_revision_number(self._view, task)
+        later = [r.meta.created_ns for r in revisions_of(view, service.id) if r.number > number > 0]
+
+        def is_later_release(change: _Change) -> bool:
+            other = change.service
+            return (
+                change.kind is _UPDATE
+                and change.time_ns >= later[0]
+                and other.job is None
+                and (other.id == service.id or runs_same_application(view, service, other))
+            )
+
+        return [change for change in changes if not (later and is_later_release(change))]
 
     def _read_stack(self, stack: str, owner: str) -> list[_Change]:
         services = [s for s in list_services(self._view, stack) if get_owner(s) == owner]
@@ -207,8 +231,8 @@ def _describe_change(change: _Change, others: Sequence[_Change], started_ns: int
     if (deploy := change.deploy) is None:
         return change.text
     if deploy.state is DeployState.ROLLED_BACK and deploy.progress_ns <= started_ns:
-        return f"the rollback of stack {deploy.stack} from revision {deploy.number}"
-    name = f"the deploy of stack {deploy.stack} (revision {deploy.number})"
+        return f"the rollback of stack {deploy.stack} from {name_deploy(deploy)}"
+    name = f"the deploy of stack {deploy.stack} ({name_deploy(deploy)})"
     if change.kind is _ROTATION:
         return f"{change.text} in {name}"
     updated = {c.service.spec.Name for c in others if c.deploy is deploy and c.kind is _UPDATE}

@@ -13,6 +13,8 @@ from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.releases import find_release
+from manager.state.queries.revisions import find_revision_number
 from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, HealthReport, TaskFault, TaskProblem
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -31,14 +33,20 @@ def check_traffic(
     reporter: ServiceReporter, problems: Iterable[TrafficProblem]
 ) -> Iterator[Finding]:
     """Report the leader's verdicts on a service's traffic."""
+    view, service = reporter.view, reporter.service
     for problem in problems:
+        task = view.tasks.get(problem.task_id)
+        old_task = task if task and task.spec != service.spec.TaskTemplate else None
+        release = old_task and find_release(view, service, find_revision_number(view, old_task))
+        origin = f"; the worst task is of revision {release.describe()}" if release else ""
         yield reporter.report(
             problem.level,
             problem.reason,
-            problem.message,
+            problem.message + origin,
             _suggest_log_command(reporter.service.spec.Name, problem),
             task_id=problem.task_id,
             started_ns=problem.relapsed_ns or problem.started_ns,
+            old_task=old_task,
         )
 
 

@@ -11,6 +11,7 @@ from manager.monitoring.overview.core.recent_changes import WINDOW_NS, RecentCha
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types.node_health import TaskFault
 from skep.api.types.overview import Finding, FindingLevel
@@ -38,12 +39,14 @@ class ServiceReporter(Struct, frozen=True):
         node_id: str = "",
         started_ns: int = 0,
         window_ns: int = WINDOW_NS,
+        old_task: Task | None = None,
     ) -> Finding:
         """Return a finding. By default, its command reads the log of `task_id`.
 
         node_id:     the node at which the problem lies, if that is known.
         started_ns:  when the problem began; 0 if no earlier change is to be named.
         window_ns:   how long before that a change may lie.
+        old_task:    the outdated task in which the problem lies, so its update is not the cause.
         """
         name = self.service.spec.Name
         # A deleted task may still have a kept log, but only newer clients find that by its id.
@@ -54,7 +57,9 @@ class ServiceReporter(Struct, frozen=True):
         if not started_ns:
             return finding
         is_local = reason in _LOCAL_REASONS or TaskReason.OUT_OF_MEMORY in parse_task_error(message)
-        after = self.changes.explain(self.service, started_ns, window_ns, is_local=is_local)
+        after = self.changes.explain(
+            self.service, started_ns, window_ns, is_local=is_local, old_task=old_task
+        )
         return replace(
             finding,
             Since=to_api_time(started_ns),

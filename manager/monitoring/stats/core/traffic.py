@@ -11,6 +11,7 @@ from manager.reporting.stats_store import ReportProblem
 from manager.reporting.traffic_store import STEP_S
 from manager.rollouts.analysis.core.histogram import quantile_ms
 from manager.state.core.query import View
+from manager.state.queries.releases import find_release
 from skep.api.labels.http import http_settings
 from skep.api.types.cluster_stats import ServiceStats, StatsT, TaskStats
 from skep.api.types.gateway import RequestCount, StatusClass
@@ -42,12 +43,17 @@ class RecentTraffic:
         if isinstance(item, TaskStats) and has_http_port(self._cluster, item.ServiceID):
             return replace(item, Traffic=self._render(traffic.sum_task(item.ID, since_s)))
         if isinstance(item, ServiceStats) and has_http_port(self._cluster, item.ID):
+            service = self._cluster.services.require(item.ID)
             return replace(
                 item,
                 Traffic=self._render(traffic.sum_service(item.ID, since_s)),
                 TrafficReason=self._reason,
                 TrafficByRevision=[
-                    RevisionTraffic(Revision=number, Traffic=self._render(count))
+                    RevisionTraffic(
+                        Revision=number,
+                        Traffic=self._render(count),
+                        Release=find_release(self._cluster, service, number),
+                    )
                     for number, count in traffic.sum_revisions(item.ID, since_s).items()
                 ],
             )

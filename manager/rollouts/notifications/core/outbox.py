@@ -13,6 +13,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS, T, Table
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Notification, Rollout
+from manager.state.queries.releases import find_release
 from skep.api.labels.table.notifications import ROLLOUT_RECEIVER, Receiver
 from skep.api.types.rollouts import RolloutResult
 
@@ -53,12 +54,16 @@ def _find_next(rollout: Rollout) -> PendingNotification | None:
         return None
     head = rollout.notifications[0]
     find_result = partial(_find_result, rollout.id, head)
+
+    def render_head(view: View, body_format: Format) -> dict[str, object]:
+        service = view.services.require(rollout.id)
+        release = find_release(view, service, head.canary)
+        return render(body_format, service, head, find_result(view), release)
+
     return PendingNotification(
         state=head.state.value,
         find_labels=partial(_find_labels, rollout.id),
-        render=lambda view, body_format: render(
-            body_format, view.services.require(rollout.id), head, find_result(view)
-        ),
+        render=render_head,
         finish=lambda tx, error: finish_notification(tx, rollout.id, head, error),
         # The leader stores the final metrics just after a rollout ends.
         is_complete=lambda view: not head.state.is_final or find_result(view) is not None,

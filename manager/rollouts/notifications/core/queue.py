@@ -20,6 +20,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import has_progressed, is_halted
 from skep.api.labels.table.notifications import ROLLOUT_RECEIVER
+from skep.api.types.releases import StackRelease
 from skep.api.types.rollouts import RolloutResult, RolloutSide
 from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
@@ -102,11 +103,15 @@ def choose_format(label: str, address: str) -> Format:
 
 
 def render(
-    body_format: Format, service: Service, notification: Notification, result: RolloutResult | None
+    body_format: Format,
+    service: Service,
+    notification: Notification,
+    result: RolloutResult | None,
+    release: StackRelease | None = None,
 ) -> dict[str, object]:
     """Return a notification's JSON body; `result` holds the metrics of a finished rollout."""
     sides, checks = ([], []) if result is None else (result.Sides, result.Checks)
-    text = _describe_as_text(service.spec.Name, notification)
+    text = _describe_as_text(service.spec.Name, notification, release)
     if body_format is Format.SLACK:
         return render_for_slack(
             [text, *(_describe_side(side) for side in sides if side.Requests or side.Connections)]
@@ -146,9 +151,12 @@ def _describe_side(side: RolloutSide) -> str:
     return f"{side.Side}: {count}, {side.Errors} failed{latency}"
 
 
-def _describe_as_text(name: str, notification: Notification) -> str:
+def _describe_as_text(name: str, notification: Notification, release: StackRelease | None) -> str:
     image = sanitize_line(notification.canary_image.partition("@")[0])
-    text = f"{name}: rollout of {image} (revision {notification.canary})"
+    subject = (
+        f"revision {release.describe()}" if release else f"{image} (revision {notification.canary})"
+    )
+    text = f"{name}: rollout of {subject}"
     step = f"step {notification.step}/{notification.steps}"
     if notification.state is RolloutState.COMPLETED:
         text += " completed"

@@ -47,7 +47,10 @@ def format_breakdown(service: ServiceStats, tasks: Sequence[TaskStats]) -> Itera
     """Yield the tables of a service's revisions and tasks, each after an empty line."""
     if service.TrafficByRevision:
         revisions = [
-            (str(revision.Revision or "-"), *_format_current(revision.Traffic))
+            (
+                revision.Release.describe() if revision.Release else str(revision.Revision or "-"),
+                *_format_current(revision.Traffic),
+            )
             for revision in service.TrafficByRevision
         ]
         yield from ("", *format_table([("REVISION", *_HEADINGS), *revisions]))

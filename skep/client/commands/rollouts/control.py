@@ -82,8 +82,9 @@ def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _show_history(args: argparse.Namespace) -> None:
     api = connect(args)
+    releases = {}
     if not (args.json or args.format or args.quiet):
-        print_revisions(api, args)
+        releases = {r.Number: r.Release for r in print_revisions(api, args) if r.Release}
         if is_change_disabled(api, HISTORIES):
             return
     results = api.get(api_path("services", args.service, "rollouts"), list[RolloutResult])
@@ -94,7 +95,7 @@ def _show_history(args: argparse.Namespace) -> None:
     elif args.quiet:
         print_lines(str(result.NewRevision) for result in results)
     else:
-        print_lines(line for result in results for line in ("", *format_result(result)))
+        print_lines(line for result in results for line in ("", *format_result(result, releases)))
 
 
 def _add_action_arguments(parser: argparse.ArgumentParser) -> None:
@@ -104,7 +105,7 @@ def _add_action_arguments(parser: argparse.ArgumentParser) -> None:
         type=int,
         default=0,
         metavar="N",
-        help="act only if this is still the new revision",
+        help="act only if this is still the new revision in `skep service history`",
     )
     parser.add_argument(
         "--step",

@@ -6,9 +6,10 @@ side's *share* is its percentage of the traffic.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from skep.api.types.releases import StackRelease
 from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
 from skep.client.output.formats import format_table
 from skep.client.times import format_time
@@ -38,14 +39,21 @@ def format_metrics(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck])
         yield from format_table([("CHECK", "STATE", "RESULT"), *rows])
 
 
-def format_result(result: RolloutResult) -> Iterator[str]:
-    """Yield the lines that describe a finished rollout."""
+def format_result(
+    result: RolloutResult, releases: Mapping[int, StackRelease] | None = None
+) -> Iterator[str]:
+    """Yield the lines about a finished rollout. `releases` is keyed by the service's revision."""
+
+    def name(number: int, image: str) -> str:
+        if releases and number in releases:
+            return releases[number].describe()
+        return f"{number}{' of the service' if releases else ''} ({image.partition('@')[0]})"
+
     started, ended = map(datetime.fromisoformat, (result.StartedAt, result.EndedAt))
     duration = timedelta(seconds=max(round((ended - started).total_seconds()), 0))
-    old, new = (image.partition("@")[0] for image in (result.StableImage, result.NewImage))
     yield (
-        f"{result.Strategy} from revision {result.StableRevision} ({old}) "
-        f"to {result.NewRevision} ({new}), started {format_time(result.StartedAt)}"
+        f"{result.Strategy} from revision {name(result.StableRevision, result.StableImage)} "
+        f"to {name(result.NewRevision, result.NewImage)}, started {format_time(result.StartedAt)}"
     )
     reason = f": {result.Reason}" if result.Reason else ""
     yield f"    {result.State} after {duration} at step {result.Step}/{result.StepCount}{reason}"

@@ -94,7 +94,8 @@ class _RolloutWatch:
             return _poll_service(self._api, self._path, progress, job_error)
         self._revision = self._revision or status.NewRevision
         if status.NewRevision != self._revision:
-            progress.warn(f"an update to revision {status.NewRevision} replaced the rollout")
+            name = status.NewRelease.describe() if status.NewRelease else status.NewRevision
+            progress.warn(f"an update to revision {name} replaced the rollout")
             return ExitCode.OK if status.StableRevision == self._revision else ExitCode.FAILED
         exit_code = self._get_exit_code(status)
         # The metrics change constantly, so print them only with the final state.

@@ -42,17 +42,19 @@ def add_service_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("service", metavar="SERVICE", help="name or id of the service")
 
 
-def print_revisions(api: ApiClient, args: argparse.Namespace) -> None:
-    """Print the revisions of a service, newest first."""
+def print_revisions(api: ApiClient, args: argparse.Namespace) -> list[ServiceRevision]:
+    """Print the revisions of a service, newest first, and return them."""
     revisions = api.get(api_path("services", args.service, "revisions"), list[ServiceRevision])
     if args.json:
         print_lines(format_items("json", [revisions]))
-        return
+        return revisions
     changes = {
         revision.Number: describe_changes(previous.Spec, revision.Spec)
         for revision, previous in pairwise(revisions)
     }
-    headings = _HEADINGS[:-1] if is_change_disabled(api, HISTORIES) else _HEADINGS
+    headings = [*(_HEADINGS[:-1] if is_change_disabled(api, HISTORIES) else _HEADINGS)]
+    if any(revision.Release for revision in revisions):
+        headings = [*_HEADINGS, "STACK REVISION"]
     print_listing(
         args,
         revisions,
@@ -60,6 +62,7 @@ def print_revisions(api: ApiClient, args: argparse.Namespace) -> None:
         lambda revision: _format_row(changes, revision)[: len(headings)],
         key=lambda revision: str(revision.Number),
     )
+    return revisions
 
 
 def _format_row(changes: dict[int, list[str]], revision: ServiceRevision) -> Sequence[str]:
@@ -70,6 +73,7 @@ def _format_row(changes: dict[int, list[str]], revision: ServiceRevision) -> Seq
         revision.Author or "-",
         "" if container is None else container.Image.partition("@")[0],
         ", ".join(changes.get(revision.Number, ["-"])),
+        revision.Release.describe() if revision.Release else "-",
     )
 
 

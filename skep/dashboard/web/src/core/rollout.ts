@@ -1,9 +1,15 @@
 /** Interpret a rollout's status. manager/rollouts/core/machine.py has the state machine. */
 
-import type { RolloutStatus } from "~/api/types";
+import type { RolloutStatus, StackRelease } from "~/api/types";
 
 export type RolloutVerb =
   "promote" | "promote-full" | "complete" | "pause" | "resume" | "abort" | "retry";
+
+/** Name a stack's revision with its notes, as in `7 (3f2a1c9: Fix the search)`. */
+export function formatRelease(release: StackRelease): string {
+  const notes = [release.Commit, release.Message].filter(Boolean).join(": ");
+  return notes ? `${release.Number} (${notes})` : `${release.Number}`;
+}
 
 export function isActive(state: string): boolean {
   return !["", "completed", "aborted"].includes(state);

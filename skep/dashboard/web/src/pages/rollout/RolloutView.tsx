@@ -1,6 +1,6 @@
-import type { RolloutResult, RolloutStatus, ServiceSummary } from "~/api/types";
+import type { RolloutResult, RolloutStatus, ServiceRevision, ServiceSummary } from "~/api/types";
 import { capitalize, formatDuration, formatImage } from "~/core/format";
-import { isActive } from "~/core/rollout";
+import { formatRelease, isActive } from "~/core/rollout";
 import { sh } from "~/core/shell";
 import { path } from "~/core/url";
 import { useMay } from "~/state/context";
@@ -55,6 +55,9 @@ function NoRollout({ service: { Name, Stack } }: { service: ServiceSummary }) {
 function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string }) {
   const { Service, State, StableRevision, NewRevision, IsHalted, NotificationError } = rollout;
   const changes = path`/services/${Service}/revisions?from=${StableRevision}&to=${NewRevision}`;
+  const revision = rollout.NewRelease
+    ? `revision ${formatRelease(rollout.NewRelease)}`
+    : `the service's revision ${NewRevision}`;
   const message = capitalize(rollout.Message);
   const may = useMay();
   return (
@@ -62,7 +65,7 @@ function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string })
       <header>
         <div class="row">
           <h2>
-            {capitalize(rollout.Strategy)} of the service's revision {NewRevision}
+            {capitalize(rollout.Strategy)} of {revision}
           </h2>
           <Badge state={IsHalted && isActive(State) ? "halted" : State} />
           <small>
@@ -102,6 +105,10 @@ function History({ rollout, stack }: { rollout: RolloutStatus; stack: string }) 
     version: rollout.Since,
     ignoresEvents: true,
   });
+  const { data: revisions = [] } = useQuery<ServiceRevision[]>(
+    path`/services/${rollout.Service}/revisions`,
+    { everyMs: 60_000, version: rollout.NewRevision, ignoresEvents: true },
+  );
   if (!data?.length) return null;
   return (
     <Card title="Past rollouts">
@@ -109,6 +116,14 @@ function History({ rollout, stack }: { rollout: RolloutStatus; stack: string }) 
         rows={data}
         getKey={(row) => row.EndedAt}
         columns={[
+          revisions.some((row) => row.Release) && {
+            title: "Revision",
+            kind: "text",
+            cell: ({ NewRevision }) => {
+              const release = revisions.find((row) => row.Number === NewRevision)?.Release;
+              return release && formatRelease(release);
+            },
+          },
           { title: "Image", cell: (row) => <code>{formatImage(row.NewImage)}</code> },
           { title: "Result", cell: (row) => <Badge state={row.State} /> },
           { title: "Step", cell: (row) => `${row.Step}/${row.StepCount}` },

@@ -14,13 +14,11 @@ interface VerbText {
   style?: "primary" | "danger";
 }
 
-function describeVerbs({
-  Steps,
-  Step,
-  Share,
-  StableRevision,
-  NewRevision,
-}: RolloutStatus): Record<RolloutVerb, VerbText> {
+function describeVerbs(rollout: RolloutStatus): Record<RolloutVerb, VerbText> {
+  const { Steps, Step, Share, StableRelease, NewRelease } = rollout;
+  const suffix = StableRelease || NewRelease ? " of the service" : "";
+  const StableRevision = StableRelease?.Number ?? `${rollout.StableRevision}${suffix}`;
+  const NewRevision = NewRelease?.Number ?? `${rollout.NewRevision}${suffix}`;
   const next = Steps[Step]?.Share;
   return {
     promote: {

@@ -18,6 +18,7 @@ import {
   formatWords,
   NONE,
 } from "~/core/format";
+import { formatRelease } from "~/core/rollout";
 import { isActive } from "~/core/rollout";
 import { path } from "~/core/url";
 import { useQuery } from "~/state/query";
@@ -104,7 +105,9 @@ export function Sides({ rollout }: { rollout: RolloutStatus }) {
   ): Record<string, string> {
     const spec = revisions?.find((row) => row.Number === revision)?.Spec;
     const side = rollout.Sides.find(({ Side }) => Side === name);
+    const release = name === "stable" ? rollout.StableRelease : rollout.NewRelease;
     return {
+      ...(release && { Revision: formatRelease(release) }),
       Image: formatImage(spec?.TaskTemplate.ContainerSpec?.Image ?? NONE),
       "Running tasks": formatNumber(tasks),
       "Wanted share": formatPercent(side?.WantedShare ?? share),

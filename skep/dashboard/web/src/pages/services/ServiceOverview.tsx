@@ -148,9 +148,9 @@ function RevisionTraffic({ service, stats }: Props & { stats: ServiceStats }) {
         columns={[
           {
             title: "Revision",
-            cell: ({ Revision }) => (
+            cell: ({ Revision, Release }) => (
               <>
-                <Link to={changes(Revision)}>Revision {Revision}</Link>{" "}
+                <Link to={changes(Revision)}>Revision {Release?.Number ?? Revision}</Link>{" "}
                 {Revision === service.Revision && <Badge state="current" />}
               </>
             ),

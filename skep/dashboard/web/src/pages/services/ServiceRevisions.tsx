@@ -1,5 +1,6 @@
 import type { RolloutResult, ServiceRevision, ServiceSummary } from "~/api/types";
 import { formatImage } from "~/core/format";
+import { formatRelease } from "~/core/rollout";
 import { path } from "~/core/url";
 import { useMay } from "~/state/context";
 import { useQuery } from "~/state/query";
@@ -47,6 +48,11 @@ export function ServiceRevisions({ service }: { service: ServiceSummary }) {
                       {wasAborted(row) && <Badge state="aborted" />}
                     </>
                   ),
+                },
+                revisions.some((row) => row.Release) && {
+                  title: "Stack revision",
+                  kind: "text",
+                  cell: ({ Release }) => Release && formatRelease(Release),
                 },
                 {
                   title: "Image",
