@@ -46,6 +46,7 @@ class BuildRequest:
     context: the URL of a remote context, or "" for the client's local directory "context".
     inputs: results of other builds, by key. Named contexts refer to them as `input:KEY`. Their
         layers are kept while this build runs.
+    pinned_images: the references that replace these names; "" forbids a name.
     frontend, attributes: the client's original request, recorded in the provenance attestation.
     parsed: the Dockerfile, if the caller has already parsed it.
     warnings: messages about options that have no effect.
@@ -60,6 +61,7 @@ class BuildRequest:
     cache_to: tuple[CacheEntry, ...] = ()
     inputs: Mapping[str, BuiltImage] = field(default_factory=dict)
     attestations: AttestationOptions = field(default_factory=AttestationOptions)
+    pinned_images: Mapping[str, str] = field(default_factory=dict)
     frontend: str = ""
     parsed: Dockerfile | None = None
     warnings: tuple[str, ...] = ()

@@ -5,6 +5,7 @@
     claims.py               pin volumes to nodes, and report risks to their data
     hazards.py              stop at a harmful change (core/hazards) until the request accepts it
     renames.py              hand the addresses of a renamed service to its successor
+    hidden_files.py         report volumes that hide built files; image_volumes.py renews them
     apply.py                write a stack's spec, or an earlier snapshot, into a transaction
     services.py             write a stack's services
     secrets_and_configs.py  write a stack's secrets and configs

@@ -19,6 +19,8 @@ from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
+from manager.stacks.hidden_files import report_hidden_files
+from manager.stacks.image_volumes import mount_image_volumes
 from manager.stacks.renames import stop_renamed_services
 from manager.stacks.secrets_and_configs import (
     check_new_versions,
@@ -66,6 +68,8 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         changeset.replaced = with_rotated_baseline(changeset.tx, running)
     if request.Defaults is not None and request.Defaults is not changeset.defaults:
         _switch_defaults(changeset, request.Defaults)
+    request = replace(request, Spec=mount_image_volumes(changeset, request.Spec))
+    report_hidden_files(changeset, request.Spec.Services)
     if changeset.defaults.includes(JOB_ATTEMPTS):
         request = replace(request, Spec=disable_gate_restarts(request.Spec))
     request = review_variables(changeset, request)

@@ -57,6 +57,7 @@ def to_request(ref: str, start: BuildStart, native_platform: OciPlatform) -> Bui
         dockerfile=settings.Dockerfile,
         dockerfile_dir=CONTEXT if start.Dockerfile is None else DOCKERFILE_DIR,
         context=settings.Remote,
+        pinned_images=start.Images,
         cache_from=tuple(
             CacheEntry(kind="registry", attributes={"ref": name}) for name in settings.CacheFrom
         ),

@@ -15,6 +15,7 @@ from engine.builder.build import build, release_result
 from engine.builder.deploy.channel import BuildChannel
 from engine.builder.deploy.client import DeployClient, receive_context
 from engine.builder.deploy.request import to_messages, to_request
+from engine.builder.deploy.volume_files import hash_volume_files
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.image import export_image
@@ -22,8 +23,9 @@ from engine.builder.exporters.index import export_index
 from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal, compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest, BuildResult
+from engine.images.select_platform import choose_image
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.errors import InvalidArgument, SkepError
+from skep.api.errors import InvalidArgument, NotFound, SkepError
 from skep.api.http.hijack import Duplex
 from skep.api.ids import new_id
 from skep.api.references import Reference
@@ -86,6 +88,8 @@ async def _receive_and_build(
     request = to_request(new_id(), start, env.images.platform)
     if env.access is not UNRESTRICTED:
         env.access.check_options(request.options)
+    if start.Reuse and _has_image(env, start.Reuse, request):
+        return BuildSucceeded(start.Reuse.partition("@")[2])
     async with AsyncExitStack() as leases:
         roots = {}
         for context in start.Contexts:
@@ -95,15 +99,27 @@ async def _receive_and_build(
             roots[context.Name] = await receive_context(channel, directory, context)
         client = DeployClient(channel, start, roots)
         try:
-            digest = await wait_first(
-                _build_with_progress(env, request, client, repositories, channel),
+            return await wait_first(
+                _build_with_progress(
+                    env, request, client, repositories, channel, start.VolumePaths
+                ),
                 client.receive_replies(),
             )
         except SkepError as error:
             if not client.needs_whole_context:
                 raise
             return BuildFailed(Message=error.message, NeedsWholeContext=True)
-    return BuildSucceeded(digest)
+
+
+def _has_image(env: BuildEnv, reference: str, request: BuildRequest) -> bool:
+    """Return whether the user has an image on this node, for all platforms of a build."""
+    try:
+        for platform in request.options.platforms or (env.images.platform,):
+            image = choose_image(env.images, reference, platform)
+            env.images.store.usage.await_spec(image.id, env.clock.now_ns())
+    except NotFound:
+        return False
+    return True
 
 
 async def _build_with_progress(
@@ -112,7 +128,8 @@ async def _build_with_progress(
     client: DeployClient,
     repositories: Sequence[Reference],
     channel: BuildChannel,
-) -> str:
+    volume_paths: Sequence[str],
+) -> BuildSucceeded:
     journal = ProgressJournal()
     sender = asyncio.create_task(_send_progress(journal, channel))
     try:
@@ -121,6 +138,7 @@ async def _build_with_progress(
             try:
                 vertex = Vertex(id=compute_vertex_id(_EXPORT_STEP), name=_EXPORT_STEP)
                 with report_step(journal, env.clock.now_ns, vertex):
+                    files = await hash_volume_files(env, result.images[0], volume_paths, journal)
                     digest = await _export(env, result, repositories)
             finally:
                 release_result(env, result)
@@ -130,7 +148,7 @@ async def _build_with_progress(
             raise
         journal.close()
         await sender
-        return digest
+        return BuildSucceeded(digest, files)
     finally:
         await cancel(sender)
 

@@ -109,6 +109,12 @@ class FileOps:
         """Return the `sha256:` digest of each regular file, by path."""
         return await self._run(lambda _: _with_open_root(tree, read_files.compute_checksums))
 
+    async def has_content(self, tree: FileTree, path: str) -> bool:
+        """Return whether a path is a directory with files that are neither empty nor hidden."""
+        return await self._run(
+            lambda _: _with_open_root(tree, lambda root: read_files.has_content(root, path))
+        )
+
     async def read_directory(self, tree: FileTree, path: str) -> dict[str, bytes]:
         """Return the files of a directory by name, {} if it does not exist.
 

@@ -1,4 +1,4 @@
-"""Read finished snapshots for attestations: file checksums, and the output of SBOM generators."""
+"""Read finished snapshots for attestations and deploys: checksums, and the files of directories."""
 
 from __future__ import annotations
 
@@ -31,6 +31,24 @@ def compute_checksums(root: int) -> dict[str, str]:
             path = os.fsencode(os.path.join(parent, name)).decode(errors="replace")
             checksums[path.removeprefix("./")] = f"sha256:{digest}"
     return checksums
+
+
+def has_content(root: int, directory: str) -> bool:
+    """Return whether a directory holds any file besides placeholders, which are empty or hidden."""
+    try:
+        top = open_source(root, directory, DIRECTORY_FLAGS)
+    except (MissingPath, NotADirectoryError):
+        return False
+    try:
+        return any(
+            not name.startswith(".") and os.stat(name, dir_fd=fd, follow_symlinks=False).st_size
+            for _, _, names, fd in os.fwalk(".", dir_fd=top)
+            for name in names
+        )
+    except RecursionError:
+        raise InvalidArgument(f"the directories of {directory} are nested too deeply") from None
+    finally:
+        os.close(top)
 
 
 def read_directory(root: int, directory: str) -> dict[str, bytes]:

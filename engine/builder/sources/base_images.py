@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 
 from engine.builder.cache.core.keys import compute_layers_digest
 from engine.builder.client import BuildClient, get_registry_auth
@@ -20,7 +21,7 @@ from engine.images.pull import pull
 from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.select_platform import choose_image
-from skep.api.errors import NoSuchImage, NotFound, SkepError
+from skep.api.errors import InvalidArgument, NoSuchImage, NotFound, SkepError
 from skep.api.references import parse_normalized
 from skep.process.tasks import run_concurrently
 
@@ -67,6 +68,8 @@ class BaseImages:
             return _image_from_input(
                 self._request.inputs, request.reference.removeprefix(_INPUT_PREFIX)
             )
+        is_pinned = request.reference in self._request.pinned_images
+        request = self._pin(request) if is_pinned else request
         name = f"[internal] load metadata for {request.reference}"
         vertex_id = compute_vertex_id(name)
         with report_step(self._journal, self._images.clock.now_ns, Vertex(id=vertex_id, name=name)):
@@ -75,7 +78,8 @@ class BaseImages:
                 base = await fetch_from_layout(self._env, self._client, request, progress)
                 self._held_layers += base.chain_ids
                 return base
-            image = None if self._request.options.pull else self._find_local(request)
+            must_pull = self._request.options.pull and not is_pinned
+            image = None if must_pull else self._find_local(request)
             image = image or await self._pull(request, vertex_id)
             self._env.cache.acquire_base(image)
             self._images.store.usage.touch(image.id, self._images.clock.now_ns())
@@ -87,6 +91,15 @@ class BaseImages:
             digest=image.manifest_digest or image.id,
             chain_ids=tuple(image.chain_ids),
             config=parse_image_config(document),
+        )
+
+    def _pin(self, request: ImageRequest) -> ImageRequest:
+        if pinned := self._request.pinned_images[request.reference]:
+            return replace(request, reference=pinned)
+        name = parse_normalized(request.reference).familiar.removesuffix(":latest")
+        raise InvalidArgument(
+            f"this deploy builds {name} too, but could not foresee its use here: add "
+            f'`additional_contexts: {{"{name}": "service:SERVICE"}}` to this build'
         )
 
     async def _check_trust(self, request: ImageRequest, image: ImageRecord) -> None:

@@ -7,6 +7,7 @@ from manager.reporting.search import get_image
 from manager.state.core.query import View
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.queries.task_state import is_active
+from skep.api.image_mounts import iter_mounted_images
 from skep.api.references import parse_normalized
 from skep.api.types.cluster_images import ImageGrant
 
@@ -20,5 +21,5 @@ def is_needed_by_task(view: View, node_id: str, grant: ImageGrant) -> bool:
         and parse_normalized(image).name == grant.Repository
         and get_image_namespace(view, *get_task_access(task, view)) == namespace
         for task in view.tasks.by(node=node_id)
-        if (image := get_image(task.spec))
+        for image in (get_image(task.spec), *iter_mounted_images(task.spec))
     )

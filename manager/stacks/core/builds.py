@@ -19,8 +19,9 @@ from manager.state.objects.service import Service
 from manager.state.queries.node_status import assume_registered, get_node_name
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.stacks import list_services
+from manager.upgrades.core.features import get_schema
 from skep.api.errors import InvalidArgument
-from skep.api.labels.table.services import BUILT_FROM
+from skep.api.labels.table.services import BUILT_DATABASE, BUILT_FILES, BUILT_FROM
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
 from skep.api.types.stack_builds import (
@@ -43,6 +44,8 @@ _MAX_PLATFORMS: Final = 32
 _SOURCE_DIGITS: Final = 32
 _KEY_DIGITS: Final = 8
 _BUILDER_WIRE_VERSION: Final = 3  # release 0.4.0
+_BASES_WIRE_VERSION: Final = 4  # release 0.5.0
+_RECORD_KEYS: Final = (BUILT_DATABASE.name, BUILT_FILES.name)
 _ARM_PLATFORMS: Final = {"armv6l": "arm/v6", "armv7l": "arm/v7"}
 
 
@@ -54,6 +57,9 @@ def plan_builds(
         raise InvalidArgument(f"a deploy builds for at most {_MAX_SERVICES} services")
     if any(len(query.Platforms) > _MAX_PLATFORMS for query in request.Builds):
         raise InvalidArgument(f"a build has at most {_MAX_PLATFORMS} platforms")
+    for number, query in enumerate(request.Builds):
+        if len(query.Bases) > number or not all(0 <= base < number for base in query.Bases):
+            raise InvalidArgument("the bases of a build must precede it")
     scope = find_stack_scope(view, stack)
     # Nodes that are down or paused count, so that the image runs there when they return.
     nodes = [
@@ -64,10 +70,53 @@ def plan_builds(
         and node.spec.Availability != NodeAvailability.DRAIN
         and (scope is None or may_run_on(scope, node))
     ]
-    return [
-        _plan_build(view, stack, query, nodes, request.NodeID, is_available)
-        for query in request.Builds
-    ]
+    plans = [_plan_build(view, stack, query, nodes, is_available) for query in request.Builds]
+    plans = _add_base_platforms(request.Builds, plans)
+    for members in _list_connected_builds(request.Builds):
+        # A build reads its bases from its own node's store.
+        version = _BASES_WIRE_VERSION if len(members) > 1 else _BUILDER_WIRE_VERSION
+        capable = [node for node in nodes if supported_version(node.description) >= version]
+        platforms = {platform for number in members for platform in plans[number].Platforms}
+        builder = _choose_builder(capable, platforms, stack, request.NodeID)
+        for number in members:
+            plans[number] = _with_builder(view, plans[number], builder, version)
+    return plans
+
+
+def _add_base_platforms(
+    queries: Sequence[BuildQuery], plans: Sequence[PlannedBuild]
+) -> list[PlannedBuild]:
+    """Give each base the platforms of the builds that use it, within its own limits."""
+    platforms = [set(plan.Platforms) for plan in plans]
+    for number in reversed(range(len(queries))):
+        architectures = {*map(_get_architecture, platforms[number])}
+        for base in queries[number].Bases:
+            allowed = queries[base].Platforms
+            matching = [p for p in allowed if _get_architecture(p) in architectures]
+            # Without a match, the Dockerfile may select the base by `FROM --platform`.
+            platforms[base].update(matching or allowed or platforms[number])
+    return [replace(p, Platforms=sorted(own)) for p, own in zip(plans, platforms, strict=True)]
+
+
+def _list_connected_builds(queries: Sequence[BuildQuery]) -> list[set[int]]:
+    components: list[set[int]] = []
+    for number, query in enumerate(queries):
+        joined = {number}.union(*(c for c in components if c.intersection(query.Bases)))
+        components = [*(c for c in components if c.isdisjoint(joined)), joined]
+    return components
+
+
+def _with_builder(
+    view: View, plan: PlannedBuild, builder: Node | None, version: int
+) -> PlannedBuild:
+    if builder is not None:
+        return replace(plan, NodeID=builder.id, Node=get_node_name(view, builder.id))
+    release = "0.5.0" if version == _BASES_WIRE_VERSION else "0.4.0"
+    return replace(
+        plan,
+        Problem=f"no node can build: it must be ready and active, run release {release} or later, "
+        "and be allowed for the stack's scope",
+    )
 
 
 def _plan_build(
@@ -75,7 +124,6 @@ def _plan_build(
     stack: str,
     query: BuildQuery,
     nodes: Sequence[Node],
-    own_node_id: str,
     is_available: ImageCheck,
 ) -> PlannedBuild:
     source = _compute_source(view, stack, query.Inputs)
@@ -98,19 +146,13 @@ def _plan_build(
         if found := _find_deployed(services, consumer, source, needed or available):
             is_held = is_available(consumer.Repository, found.Digest)
             deployed[consumer.Name] = replace(found, IsAvailable=is_held)
-    builder = _choose_builder(nodes, platforms, stack, own_node_id)
-    if builder is None:
-        problem = (
-            "no node can build: it must be ready and active, run release 0.4.0 or later, and be "
-            "allowed for the stack's scope"
-        )
     return PlannedBuild(
         Source=source,
         Platforms=sorted(platforms),
-        NodeID=builder.id if builder else "",
-        Node=get_node_name(view, builder.id) if builder else "",
         Problem=problem,
         Deployed=deployed,
+        HasBases=bool(query.Bases),
+        AcceptsRecords=view.schema >= get_schema(BUILT_FILES),
     )
 
 
@@ -158,6 +200,7 @@ def _describe_deployed(
                 Platforms=built,
                 IsCurrent=built_source == source and is_covered,
                 HasOtherKey=has_other_key and built_source != UNKNOWN_SOURCE,
+                Records={k: v for k, v in service.spec.Labels.items() if k in _RECORD_KEYS},
             )
     return None
 
@@ -173,7 +216,6 @@ def _choose_builder(
             for node in nodes
             if node.status.State == NodeState.READY
             and node.spec.Availability == NodeAvailability.ACTIVE
-            and supported_version(node.description) >= _BUILDER_WIRE_VERSION
         ),
         key=lambda node: (
             _get_architecture(_get_platform(node)) not in architectures,

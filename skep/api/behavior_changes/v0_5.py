@@ -320,3 +320,23 @@ HURRIED_ROLLBACKS: Final = _stack_default(
     "undoes that rollback",
     "hurries it",
 )
+GUESSES_ABOUT_BUILDS: Final = _corrected(
+    "a built worker beside its web server, or a database built `FROM` a known image",
+    "counts as an unknown program",
+    "is recognized by its digest or its base; the next deploy labels such a database",
+)
+DEPENDENT_BUILDS: Final = _corrected(
+    "a build that uses the image of another service's build",
+    "takes any older image of that name",
+    "waits for that build, and takes its digest; a cycle is refused",
+)
+OVERRIDDEN_SECRET_FILES: Final = _corrected(
+    "the file of an overridden or inactive secret, in a build context",
+    "is sent",
+    "is left out",
+)
+PRIVATE_BUILD_FILES: Final = _stack_default(
+    "`.env`, an env file, or a file in a secret's `command`, in a build context",
+    "is sent",
+    "is left out, unless `COPY` or a `!` line of `.dockerignore` names it",
+)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.check import check_names
 from skep.api.labels.row import LabelScope
-from skep.api.labels.table.services import VOLUME_USE
+from skep.api.labels.table.services import VOLUME_FROM_IMAGE, VOLUME_USE
 from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
 from skep.api.types.services import ServiceSpec
@@ -38,7 +38,10 @@ def check_volume_labels(spec: ServiceSpec) -> None:
 def list_volume_label_warnings(spec: ServiceSpec) -> list[str]:
     """Return warnings for mount labels that have no effect. All releases accept such labels."""
     labels = {key: text for mount in _list_mounts(spec) for key, text in _get_labels(mount).items()}
-    return [f"volume {text}" for text in check_names(labels, LabelScope.VOLUME, [labels])]
+    warnings = check_names(labels, LabelScope.VOLUME, [labels])
+    if VOLUME_FROM_IMAGE.is_set(labels):
+        warnings.append(f'label "{VOLUME_FROM_IMAGE}" has no effect: it needs `skep stack deploy`')
+    return [f"volume {text}" for text in warnings]
 
 
 def _list_mounts(spec: ServiceSpec) -> list[Mount]:

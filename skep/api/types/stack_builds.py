@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from msgspec import Struct, field, msgpack
+from msgspec import DecodeError, Struct, field, json, msgpack
 
 from skep.api.types.nodes import Platform
 from skep.api.types.registry import AuthConfig
@@ -29,6 +29,7 @@ HEARTBEAT_INTERVAL_S: Final = 10.0
 LENGTH_BYTES: Final = 4
 MAX_MESSAGE_BYTES: Final = 64 << 20
 MAX_CONTEXT_FILES: Final = 300_000
+MAX_VOLUME_PATHS: Final = 32
 MAX_SECRET_BYTES: Final = 500 << 10  # BuildKit's limit
 
 _IMAGE_DIGITS: Final = 12
@@ -47,11 +48,13 @@ class BuildQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Inputs:     a digest of its files and options.
     Platforms:  the platforms that the compose file allows; empty for all.
+    Bases:      the positions of the earlier builds whose images this build uses.
     """
 
     Inputs: str
     Services: list[BuildConsumer]
     Platforms: list[str] = field(default_factory=list)
+    Bases: list[int] = field(default_factory=list)
 
 
 class BuildPlanRequest(Struct, frozen=True, kw_only=True):
@@ -68,6 +71,7 @@ class DeployedBuild(Struct, frozen=True, kw_only=True):
     IsCurrent:    the image has the same inputs, and covers the platforms that the service needs.
     IsAvailable:  a node that is not down has the image.
     HasOtherKey:  the label was made with an earlier root key, so the inputs cannot be compared.
+    Records:      the labels that describe the image's content.
     """
 
     Digest: str
@@ -76,6 +80,7 @@ class DeployedBuild(Struct, frozen=True, kw_only=True):
     IsCurrent: bool = False
     IsAvailable: bool = False
     HasOtherKey: bool = False
+    Records: dict[str, str] = field(default_factory=dict)
 
 
 class PlannedBuild(Struct, frozen=True, kw_only=True):
@@ -84,6 +89,8 @@ class PlannedBuild(Struct, frozen=True, kw_only=True):
     Source:    the digest of the inputs under a key of the cluster, which services may show.
     Problem:   why no node can run the build.
     Deployed:  the images of earlier builds, by service.
+    HasBases:  the node also builds the query's bases. A leader before 0.5.0 never sets it.
+    AcceptsRecords:  all managers know the labels of `DeployedBuild.Records`.
     """
 
     Source: str
@@ -92,6 +99,8 @@ class PlannedBuild(Struct, frozen=True, kw_only=True):
     Node: str = ""
     Problem: str = ""
     Deployed: dict[str, DeployedBuild] = field(default_factory=dict)
+    HasBases: bool = False
+    AcceptsRecords: bool = False
 
 
 def format_built_from(source: str, image_digest: str) -> str:
@@ -155,13 +164,22 @@ class BuildSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class BuildStart(Struct, frozen=True, kw_only=True, tag="start"):
-    """The first message. `Dockerfile` is the file's content; None if it is in a remote context."""
+    """The first message. `Dockerfile` is the file's content; None if it is in a remote context.
+
+    Images:       the pinned reference that replaces each of these full names. The build fails if
+                  it reads a name with an empty value, which the deploy builds in no fixed order.
+    Reuse:        a pinned image that makes the build unnecessary, if the node has all platforms.
+    VolumePaths:  the paths at which the image's services mount volumes.
+    """
 
     Settings: BuildSettings
     Platforms: list[str]
     Dockerfile: bytes | None
     Contexts: list[LocalContext]
     Secrets: dict[str, bytes]
+    Images: dict[str, str] = field(default_factory=dict)
+    Reuse: str = ""
+    VolumePaths: list[str] = field(default_factory=list)
 
 
 class MissingFiles(Struct, frozen=True, tag="missing"):
@@ -216,10 +234,32 @@ class Heartbeat(Struct, frozen=True, tag="heartbeat"):
     """Shows the client, and any proxy, that a silent build is still running."""
 
 
+class VolumeFiles(Struct, frozen=True, array_like=True):
+    """The digest of an image's files under a volume. `IsDeclared` marks the image's `VOLUME`."""
+
+    Path: str
+    Digest: str
+    IsDeclared: bool
+
+
+def format_built_files(files: list[VolumeFiles]) -> str:
+    """Return the value of `skep.built-files`."""
+    return json.encode(files).decode() if files else ""
+
+
+def parse_built_files(label: str) -> list[VolumeFiles]:
+    """Return the entries of `skep.built-files`; none if the label is missing or invalid."""
+    try:
+        return json.decode(label, type=list[VolumeFiles])[:MAX_VOLUME_PATHS]
+    except DecodeError:
+        return []
+
+
 class BuildSucceeded(Struct, frozen=True, tag="succeeded"):
     """The last message of a successful build, with the digest by which services pin its image."""
 
     Digest: str
+    Files: list[VolumeFiles] = field(default_factory=list)
 
 
 class BuildFailed(Struct, frozen=True, kw_only=True, omit_defaults=True, tag="failed"):

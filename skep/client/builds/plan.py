@@ -5,14 +5,14 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.labels.table.services import BUILT_FROM
+from skep.api.labels.table.services import BUILT_DATABASE, BUILT_FILES, BUILT_FROM
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.nodes import Platform
 from skep.api.types.services import ServiceSpec
@@ -21,13 +21,17 @@ from skep.api.types.stack_builds import (
     BuildConsumer,
     BuildPlanRequest,
     BuildQuery,
+    BuildStart,
+    BuildSucceeded,
     DeployedBuild,
     PlannedBuild,
+    format_built_files,
     format_built_from,
 )
 from skep.api.types.stacks import StackBuild
 from skep.api.types.tasks import Placement
 from skep.client.builds.source import BuildSource
+from skep.client.compose.core.build_schema import IMAGE_SCHEME, SERVICE_SCHEME
 from skep.client.compose.core.builds import BuildDefinition
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 
@@ -40,31 +44,54 @@ class _Info(Struct, frozen=True):
     Swarm: _SwarmInfo = _SwarmInfo()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, eq=False)
 class BuildGroup:
-    """The services that share a build."""
+    """The services that share a build; none for a base in an inactive profile.
+
+    bases:     the build, or the registry's image, behind each source that is another service's.
+    rivals:    the full names of the deploy's other built images.
+    database:  the image of the database server that the build extends.
+    """
 
     definition: BuildDefinition
     services: list[ServiceSpec]
+    repository: str
+    bases: dict[str, BuildGroup | str] = field(default_factory=dict)
+    rivals: list[str] = field(default_factory=list)
+    database: str = ""
+
+    @property
+    def built_bases(self) -> list[BuildGroup]:
+        """The builds that must precede this build."""
+        return [*dict.fromkeys(b for b in self.bases.values() if isinstance(b, BuildGroup))]
+
+    def list_records(self, plan: PlannedBuild, files: str) -> dict[str, str]:
+        """Return the labels that describe the image, given the value of `skep.built-files`."""
+        records = {BUILT_DATABASE.name: self.database, BUILT_FILES.name: files}
+        return {key: text for key, text in records.items() if text and plan.AcceptsRecords}
 
 
 @dataclass(slots=True)
 class PendingBuild:
     """A build that a deploy must run, and the services that wait for its image.
 
+    reuse:              the current image of a base, which is built only if the node lacks it.
     is_source_covered:  `plan.Source` covers all files that the build has read.
     """
 
+    group: BuildGroup
     source: BuildSource
     plan: PlannedBuild
     services: list[ServiceSpec]
     reason: str
+    reuse: str = ""
     is_source_covered: bool = True
 
     @property
     def repositories(self) -> list[str]:
         """The repositories in which the image gets its retention tag."""
-        return [*dict.fromkeys(get_reference(s).familiar_name for s in self.services)]
+        names = [*dict.fromkeys(get_reference(s).familiar_name for s in self.services)]
+        return names or [self.group.repository]
 
     @property
     def name(self) -> str:
@@ -86,8 +113,39 @@ class PendingBuild:
             Reason=self.reason,
         )
 
-    def pin(self, digest: str) -> list[ServiceSpec]:
-        """Return the services with the built image."""
+    def to_start(self, built: Mapping[BuildGroup, str]) -> BuildStart:
+        """Return the request for the node, given the pinned images of the finished builds."""
+        definition = self.source.definition
+        pins = {
+            source: str(parse_normalized(b if isinstance(b, str) else built[b]).with_default_tag())
+            for source, b in self.group.bases.items()
+        }
+        contexts = {
+            name: IMAGE_SCHEME + pins[source] if source.startswith(SERVICE_SCHEME) else source
+            for name, source in definition.settings.NamedContexts.items()
+        }
+        images = {
+            pin if source.startswith(SERVICE_SCHEME) else source.removeprefix(IMAGE_SCHEME): pin
+            for source, pin in pins.items()
+            if "@" in pin
+        }
+        containers = filter(None, (s.TaskTemplate.ContainerSpec for s in self.services))
+        return BuildStart(
+            Settings=replace(definition.settings, NamedContexts=contexts),
+            Platforms=self.plan.Platforms,
+            Dockerfile=self.source.dockerfile,
+            Contexts=self.source.contexts,
+            Secrets=dict(definition.secrets),
+            Images=dict.fromkeys(self.group.rivals, "") | images,
+            Reuse=self.reuse,
+            VolumePaths=sorted(
+                {m.Target for c in containers for m in c.Mounts if m.Type == "volume"}
+            ),
+        )
+
+    def pin(self, result: BuildSucceeded | None = None) -> list[ServiceSpec]:
+        """Return the services with the built image; before the build, with its placeholder."""
+        digest = result.Digest if result else self.placeholder
         source = self.plan.Source if self.is_source_covered else UNKNOWN_SOURCE
         parts = dict.fromkeys(tuple(text.split("/")[:2]) for text in self.plan.Platforms)
         image = DeployedBuild(
@@ -95,7 +153,13 @@ class PendingBuild:
             Label=format_built_from(source, digest),
             Platforms=[Platform(OS=system, Architecture=machine) for system, machine in parts],
         )
-        return [pin_service(service, image) for service in self.services]
+        pinned = []
+        for service in self.services:
+            known = self.plan.Deployed.get(service.Name, image).Records
+            files = format_built_files(result.Files) if result else BUILT_FILES.read(known)
+            records = self.group.list_records(self.plan, files)
+            pinned.append(pin_service(service, replace(image, Records=records)))
+        return pinned
 
 
 def get_reference(service: ServiceSpec) -> Reference:
@@ -114,7 +178,7 @@ def pin_service(service: ServiceSpec, image: DeployedBuild) -> ServiceSpec:
         ContainerSpec=replace(template.ContainerSpec, Image=name),
         Placement=replace(template.Placement or Placement(), Platforms=image.Platforms),
     )
-    labels = {**service.Labels, BUILT_FROM.name: image.Label}
+    labels = {**image.Records, **service.Labels, BUILT_FROM.name: image.Label}
     return replace(service, Labels=labels, TaskTemplate=template)
 
 
@@ -134,7 +198,7 @@ def group_services(
                 f"service {service.Name} cannot be built, since its image names a digest"
             )
         if not any(group.definition == definition for group in groups):
-            groups.append(BuildGroup(definition, []))
+            groups.append(BuildGroup(definition, [], get_reference(service).familiar_name))
         next(group for group in groups if group.definition == definition).services.append(service)
     names = [{*map(get_reference, group.services)} for group in groups]
     for service in services:
@@ -165,6 +229,7 @@ def fetch_build_plans(
     queries = [
         BuildQuery(
             Inputs=digest,
+            Bases=[*map(groups.index, group.built_bases)],
             Platforms=[*group.definition.platforms],
             Services=[
                 BuildConsumer(
@@ -184,8 +249,9 @@ def fetch_build_plans(
     except ErrorResponse as error:
         if error.http_status != HTTPStatus.NOT_FOUND:
             raise
+        name = next(service.Name for group in groups for service in group.services)
         raise SkepError(
-            f"service {groups[0].services[0].Name} has `build`, which needs Skep 0.4.0 on the "
+            f"service {name} has `build`, which needs Skep 0.4.0 on the "
             "managers: upgrade them, or build and push the image, and name it as `image`"
         ) from error
 
@@ -200,15 +266,18 @@ def _fetch_node_id(api: ApiClient) -> str:
 
 def explain_build(source: BuildSource, deployed: DeployedBuild | None) -> str:
     """Return why a service needs a build; "" if it can keep the deployed image."""
-    settings = source.definition.settings
     if deployed is None:
         return "it has not been built yet"
     if deployed.HasOtherKey:
         return "its source cannot be compared after a rotation of the root CA"
     if not deployed.IsCurrent:
         return "its source or platforms have changed"
+    return explain_forced_build(source) or ("" if deployed.IsAvailable else "no node has its image")
+
+
+def explain_forced_build(source: BuildSource) -> str:
+    """Return why an unchanged source may give another image; "" if it does not."""
+    settings = source.definition.settings
     if settings.NoCache or settings.Pull:
         return "the cache is not used" if settings.NoCache else "its base images are pulled again"
-    if source.may_change_unseen:
-        return "its remote context may have changed"
-    return "" if deployed.IsAvailable else "no node has its image"
+    return "its remote context may have changed" if source.may_change_unseen else ""

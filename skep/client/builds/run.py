@@ -1,4 +1,4 @@
-"""Run a deploy's builds side by side, and show their progress. One failure cancels the others."""
+"""Run a deploy's builds side by side, bases first. One failure cancels the others."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import math
 import queue
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -15,15 +15,14 @@ from skep.api.errors import SkepError
 from skep.api.types.stack_builds import (
     MAIN_CONTEXT,
     BuildFailed,
-    BuildStart,
     BuildSucceeded,
     BuildWarning,
 )
 from skep.client.builds.base_images import locate_base_image
 from skep.client.builds.core.build_log import BuildLog
-from skep.client.builds.plan import PendingBuild
+from skep.client.builds.plan import BuildGroup, PendingBuild
 from skep.client.builds.session import BuildEvent, BuildSession, Upload
-from skep.client.builds.source import BuildSource, read_source
+from skep.client.builds.source import read_source
 from skep.client.connection.api_client import ApiClient
 from skep.client.credentials import find_credentials
 from skep.client.output.progress import Progress
@@ -38,35 +37,36 @@ _Event = BuildEvent | BuildSucceeded | BuildFailed | Exception
 
 def run_builds(
     api: ApiClient, args: argparse.Namespace, builds: Sequence[PendingBuild]
-) -> list[str]:
-    """Return the digest of each build's image. Errors: SkepError with the failed step."""
+) -> list[BuildSucceeded]:
+    """Return the result of each build. Errors: SkepError with the failed step."""
     events: queue.Queue[tuple[int, _Event]] = queue.Queue(_MAX_QUEUED_EVENTS)
     slots = threading.Semaphore(_MAX_PARALLEL_BUILDS)
 
     def report(number: int, event: _Event) -> None:
         events.put((number, event))
 
-    def work(number: int) -> None:
+    def work(number: int, built: Mapping[BuildGroup, str]) -> None:
         with slots:
             try:
-                report(number, _build(sessions[number], builds[number]))
+                report(number, _build(sessions[number], builds[number], built))
             except SkepError as error:
                 report(number, BuildFailed(Message=error.message))
             except Exception as error:
                 report(number, error)
 
     numbers = range(len(builds))
+    waiting = [*numbers]
     get_credentials = partial(find_credentials, args)
     sessions = [BuildSession(api, get_credentials, partial(report, n)) for n in numbers]
     display = _Display(args, builds, partial(locate_base_image, api))
     try:
-        for number in numbers:
-            threading.Thread(target=work, args=(number,), daemon=True).start()
-        while len(display.digests) < len(builds):
-            try:
-                display.apply(*events.get(timeout=_REDRAW_INTERVAL_S))
-            except queue.Empty:
-                display.refresh()
+        while len(display.results) < len(builds):
+            built = {
+                builds[n].group: f"{builds[n].name}@{r.Digest}" for n, r in display.results.items()
+            }
+            for number in _take_ready(builds, waiting, built):
+                threading.Thread(target=work, args=(number, built), daemon=True).start()
+            display.follow(events)
     except KeyboardInterrupt:
         display.warn("interrupted; the builds are cancelled, and nothing has changed")
         raise
@@ -74,26 +74,33 @@ def run_builds(
         for session in sessions:
             session.cancel()
         display.finish()
-    return [display.digests[number] for number in numbers]
+    return [display.results[number] for number in numbers]
 
 
-def _build(session: BuildSession, build: PendingBuild) -> BuildSucceeded | BuildFailed:
-    def attempt(source: BuildSource) -> BuildSucceeded | BuildFailed:
-        start = BuildStart(
-            Settings=source.definition.settings,
-            Platforms=build.plan.Platforms,
-            Dockerfile=source.dockerfile,
-            Contexts=source.contexts,
-            Secrets=dict(source.definition.secrets),
-        )
-        roots = [*source.definition.directories.values()]
-        return session.run(build.plan.NodeID, build.repositories, start, roots)
+def _take_ready(
+    builds: Sequence[PendingBuild], waiting: list[int], built: Mapping[BuildGroup, str]
+) -> list[int]:
+    """Remove and return the numbers of the waiting builds whose bases are built."""
+    ready = [number for number in waiting if built.keys() >= {*builds[number].group.built_bases}]
+    uncovered = {build.group for build in builds if not build.is_source_covered}
+    for number in ready:
+        waiting.remove(number)
+        builds[number].is_source_covered = uncovered.isdisjoint(builds[number].group.built_bases)
+    return ready
 
-    result = attempt(build.source)
+
+def _build(
+    session: BuildSession, build: PendingBuild, built: Mapping[BuildGroup, str]
+) -> BuildSucceeded | BuildFailed:
+    def attempt() -> BuildSucceeded | BuildFailed:
+        roots = [*build.source.definition.directories.values()]
+        return session.run(build.plan.NodeID, build.repositories, build.to_start(built), roots)
+
+    result = attempt()
     if isinstance(result, BuildFailed) and result.NeedsWholeContext:
         build.source = read_source(build.source.definition, whole_context=True)
         build.is_source_covered = False
-        return attempt(build.source)
+        return attempt()
     return result
 
 
@@ -112,12 +119,23 @@ class _Display:
         self._progress = Progress(args)
         self._is_live = is_terminal()
         self._started_s = self._drawn_s = time.monotonic()
+        self._shown = {text for build in builds for text in build.source.warnings}
         self._warnings: dict[str, None] = {}
-        self.digests: dict[int, str] = {}
-        self._progress.log(*(f"Building {build.summarize().describe()}." for build in builds))
+        self.results: dict[int, BuildSucceeded] = {}
+        self._progress.log(
+            *(f"Building {build.summarize().describe()}." for build in builds if not build.reuse)
+        )
 
-    def apply(self, number: int, event: _Event) -> None:
-        """Show an event. Errors: SkepError for a failed build."""
+    def follow(self, events: queue.Queue[tuple[int, _Event]]) -> None:
+        """Show events until the next build succeeds. Errors: SkepError for a failed build."""
+        count = len(self.results)
+        while len(self.results) == count:
+            try:
+                self._apply(*events.get(timeout=_REDRAW_INTERVAL_S))
+            except queue.Empty:
+                self.refresh()
+
+    def _apply(self, number: int, event: _Event) -> None:
         build, log = self._builds[number], self._logs[number]
         if isinstance(event, Exception):
             raise event
@@ -129,7 +147,13 @@ class _Display:
             headline = f"the build of {build.name} on {build.plan.Node} failed, so nothing changed:"
             raise SkepError("\n  ".join([headline, *lines]))
         if isinstance(event, BuildSucceeded):
-            self.digests[number] = event.Digest
+            self.results[number] = event
+            if build.reuse.endswith(event.Digest):
+                return
+            # A second attempt with the whole context may have found further private files.
+            self._warnings |= dict.fromkeys(
+                t for t in build.source.warnings if t not in self._shown
+            )
             elapsed_s = time.monotonic() - self._started_s
             self.refresh()
             self._progress.log(f"Built {build.name} in {elapsed_s:.1f} s: {log.summarize()}.")

@@ -7,6 +7,7 @@ import os
 import stat
 import sys
 from collections.abc import Collection, Iterator, Sequence
+from fnmatch import fnmatchcase
 from typing import Final
 
 from skep.api.errors import InvalidArgument
@@ -14,6 +15,7 @@ from skep.api.patterns.path_patterns import PathPatterns
 from skep.api.patterns.wildcards import BadPattern, Regex, has_wildcards, translate_to_regex
 from skep.api.types.stack_builds import MAX_CONTEXT_FILES, ContextEntry, LocalContext
 from skep.client.builds.hash_cache import HashCache
+from skep.client.compose.core.builds import BuildDefinition
 
 _Selector = tuple[str | Regex, ...]
 """The components of a used path that remain to be matched. () selects everything below."""
@@ -29,13 +31,18 @@ class _LinkInUsedPath(Exception):
 class ContextScanner:
     """Scans one directory. Links are listed, and never followed.
 
-    secret_files:  the files of secrets, which are left out.
+    wanted:  the patterns by which the user has asked for files, which may be env files too.
     """
 
-    def __init__(self, root: str, ignored: PathPatterns, secret_files: Collection[str]) -> None:
+    def __init__(
+        self, root: str, ignored: PathPatterns, definition: BuildDefinition, wanted: Collection[str]
+    ) -> None:
         self._root = root
         self._ignored = ignored
-        self._secret_paths = {os.path.realpath(path) for path in secret_files}
+        self._secret_paths = {os.path.realpath(path) for path in definition.secret_files}
+        self._value_paths = {os.path.realpath(path) for path in definition.value_files}
+        self._omits_value_files = definition.omits_value_files
+        self._wanted = [pattern for pattern in wanted if pattern.rpartition("/")[2].strip("*.")]
         self._hashes = HashCache(root)
         self._count = 0
         self.warnings: list[str] = []
@@ -95,7 +102,7 @@ class ContextScanner:
         if full_path in self._secret_paths:
             reason = "it holds a secret"
         elif stat.S_ISREG(status.st_mode):
-            return True
+            return full_path not in self._value_paths or self._admit_value_file(path)
         elif stat.S_ISSOCK(status.st_mode):  # Docker skips sockets silently
             return False
         else:
@@ -104,6 +111,17 @@ class ContextScanner:
             f"{path} is left out of the build context, since {reason}: add it to .dockerignore"
         )
         return False
+
+    def _admit_value_file(self, path: str) -> bool:
+        """Return whether a file that may hold credentials is sent; warn unless the user chose."""
+        if any(fnmatchcase(path, p) and p.count("/") == path.count("/") for p in self._wanted):
+            return True
+        effect = "is left out of" if self._omits_value_files else "reaches the image through"
+        self.warnings.append(
+            f"{path} may hold credentials, and {effect} the build context: add it to "
+            f".dockerignore, or write `!{path}` there if the image needs it"
+        )
+        return not self._omits_value_files
 
     def _create_entry(
         self, path: str, kind: int, status: os.stat_result, content: bytes

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -16,7 +17,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.patterns.dockerignore import IGNORE_FILE, parse_dockerignore
 from skep.api.patterns.path_patterns import PathPatterns
 from skep.api.types.stack_builds import MAIN_CONTEXT, LocalContext
-from skep.client.builds.core.used_paths import list_used_paths
+from skep.client.builds.core.used_paths import list_named_paths, list_used_paths
 from skep.client.builds.scan import ContextScanner
 from skep.client.compose.core.build_schema import is_url
 from skep.client.compose.core.builds import BuildDefinition
@@ -41,10 +42,11 @@ class BuildSource:
         urls = filter(is_url, (settings.Remote, *settings.NamedContexts.values()))
         return not all(map(_PINNED_COMMIT.search, urls))
 
-    def compute_digest(self) -> str:
-        """Return a digest of everything that determines the image, except base images.
+    def compute_digest(self, bases: Mapping[str, str] | None = None) -> str:
+        """Return a digest of everything that determines the image, except foreign base images.
 
         It leaves out times, the checkout's path, and the values of secrets, as a cache key does.
+        bases:  the identity of each image of another service that the build uses.
         """
         definition = self.definition
         settings = replace(definition.settings, NoCache=False, Pull=False, CacheFrom=())
@@ -56,7 +58,8 @@ class BuildSource:
         }
         inputs = settings, definition.platforms, sorted(definition.secrets), self.dockerfile, files
         try:
-            return hashlib.sha256(msgspec.msgpack.encode(inputs, order="sorted")).hexdigest()
+            content = msgspec.msgpack.encode((inputs, bases) if bases else inputs, order="sorted")
+            return hashlib.sha256(content).hexdigest()
         except UnicodeEncodeError:
             raise InvalidArgument("an argument or a label of a build is not valid UTF-8") from None
 
@@ -76,10 +79,13 @@ def read_source(definition: BuildDefinition, *, whole_context: bool = False) -> 
         if os.sep == "\\":  # as in Go's filepath package, a backslash separates and never escapes
             content = content.replace(b"\\", b"/")
         try:
-            ignored = PathPatterns(parse_dockerignore(content))
+            patterns = parse_dockerignore(content)
+            ignored = PathPatterns(patterns)
         except InvalidArgument as error:
             raise InvalidArgument(f"{IGNORE_FILE} of {directory}: {error.message}") from error
-        scanner = ContextScanner(directory, ignored, definition.secret_files)
+        wanted = [pattern[1:] for pattern in patterns if pattern.startswith("!")]
+        wanted += list_named_paths(dockerfile or b"") if is_main else ()
+        scanner = ContextScanner(directory, ignored, definition, wanted)
         paths = list_used_paths(dockerfile or b"") if is_main and not whole_context else ()
         contexts.append(scanner.scan(name, paths))
         warnings += scanner.warnings

@@ -20,6 +20,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from skep.api.behavior_changes.v0_4 import COMPOSE_RULES, COMPOSE_SERVICES
+from skep.api.behavior_changes.v0_5 import PRIVATE_BUILD_FILES
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import StackProject, StackSettings, StackSpec
@@ -285,6 +286,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     attach_env_secrets(model, report)
     ignore_unused_builds(model, request.builds_named_images)
     build_secrets = take_build_secrets(model)
+    all_services = model.get("services", {})
     model, inactive = select_profiles(model, profiles)
     if report.is_compose:
         project.resolve_environments(model, scope)
@@ -294,7 +296,13 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         for reference in iterate_file_references(model)
     }
     namespace, project_settings = Namespace(name, model, report), None
-    builds = take_builds(namespace, build_secrets, request.files.read_bytes)
+    builds = take_builds(
+        namespace,
+        {key: all_services[key] for key in sorted(inactive)},
+        build_secrets,
+        request.files.read_bytes,
+        omits_value_files=settings.Defaults.includes(PRIVATE_BUILD_FILES),
+    )
     if report.has_new_defaults:
         model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
         sources = {mount["source"] for mount in iterate_local_binds(model)}

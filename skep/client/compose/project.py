@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from skep.client.compose.core.merge import merge_as_compose, merge_as_docker
+from skep.client.compose.core.private_files import record_private_files
 from skep.client.compose.core.report import (
     CHARACTERS_PER_VALUE,
     ComposeError,
@@ -83,6 +84,9 @@ class Project:
             except InvalidValue:
                 text = "is not a compose file: expected a mapping with the key services"
                 raise ComposeError(location.describe(text)) from None
+            record_private_files(documents[-1], self._report.private)
+        # If --env-file replaces `.env`, that file holds the values of another stack.
+        self._report.private.value_files.add(str(scope.directory / ".env"))
         return documents
 
     def _extend(

@@ -27,6 +27,7 @@ def load_variables(
     """Return the variables of the files, overridden by those of `base`. Errors: ComposeError."""
     loaded: dict[str, str] = {}
     for path in paths:
+        report.private.value_files.add(path)
         text = _read(path, referrer, files, report)
         loaded |= parse_dotenv(text, files.describe(path), overlay(base, loaded), report)
     report.private.names.update(loaded)

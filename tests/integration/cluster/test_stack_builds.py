@@ -271,3 +271,70 @@ def test_trust_policy_refuses_a_build_until_the_rule_that_it_names_is_added(mana
     assert "add an `allow-local` rule for signed-web" in refusal
     assert "Building" not in refusal
     assert "Revision 1 of stack signed is deployed" in output
+
+
+def test_builds_get_the_present_image_of_another_service(manager):
+    manager.docker("build", "-t", "common", "-", stdin=b"FROM busybox\nRUN printf stale > /f")
+    compose = f"""name: chain
+services:
+  base: {{build: base, image: common, pull_policy: build, {IDLE}}}
+  tool: {{build: tool, profiles: [build]}}
+  app: {{build: {{context: app, additional_contexts: {{tool: "service:tool"}}}}, {IDLE}}}"""
+    dockerfile = """ARG BASE=common
+FROM $BASE AS common
+RUN --mount=from=tool,dst=/tool cat /f /tool/f > /seen"""
+    files = {"app/Dockerfile": dockerfile, "base/Dockerfile": "FROM busybox\nCOPY f /f"}
+    files["tool/Dockerfile"] = "FROM scratch\nCOPY --from=common /f /f"
+    write(manager, {"compose.yaml": compose, "base/f": "1", **files})
+
+    shell.run(manager, "skep stack deploy; printf 2 > base/f; skep stack deploy")
+    assert read_from_image(manager, manager, "chain_app", "cat /seen") == "22"
+
+    write(manager, {"app/Dockerfile": "FROM common\nRUN cp /f /seen"})
+    write(manager, {"compose.yaml": compose.replace("context: app", "context: app, pull: true")})
+    assert "Built common" not in shell.run(manager, "skep stack deploy")
+    assert read_from_image(manager, manager, "chain_app", "cat /seen") == "2"
+
+    write(manager, {"app/Dockerfile": "ARG BASE=commonx\nFROM ${BASE%x}"})
+    assert "this deploy builds common too" in shell.run(manager, "skep stack deploy", exit_code=1)
+
+
+def test_deploy_names_hidden_files_and_an_ignored_image(manager):
+    manager.docker("tag", "busybox", "localhost:1/own")
+    compose = f"""name: hidden
+services:
+  a: {{build: ., image: "localhost:1/own", volumes: [/same, /empty, /missing], {IDLE}}}"""
+    dockerfile = """FROM busybox
+COPY f /dist/
+RUN mkdir /same /empty; echo 1 > /same/f; cp /dist/f /empty/.keep
+VOLUME /dist"""
+    write(manager, {"compose.yaml": compose, "Dockerfile": dockerfile, "f": "1"})
+
+    output = shell.run(manager, "skep stack deploy; printf 2 > f; skep stack deploy")
+
+    assert re.findall(r"the volume at (\S+) gets", output) == ["/dist", "/same"]
+    assert re.findall(r"has other files at (\S+),", output) == ["/dist"]
+    assert "a node has an image localhost:1/own" in output
+
+
+def test_volume_follows_the_image_on_nodes_that_never_run_it(swarm, manager):
+    sleeper = f"command: sleep infinity\n    init: true\n    deploy: {{mode: global, {QUICK}}}"
+    changes = {
+        "image: nginx": f"image: busybox\n    {sleeper}",
+        "build: .": f"build: .\n    {IDLE}",
+    }
+    compose = example("deploy-from-source.md", "static.yaml", changes)
+    write(
+        manager, {"compose.yaml": compose, "Dockerfile": "FROM scratch\nCOPY f /app/static/\nCMD x"}
+    )
+
+    def read():
+        names = [(h, h.docker("ps", "-qf", "name=site_proxy").stdout.strip()) for h in swarm]
+        return {host.docker("exec", name, "cat", "/srv/static/f").stdout for host, name in names}
+
+    for version in "12":
+        shell.run(manager, f"printf {version} > f; skep stack deploy --resolve-image never")
+    assert read() == {"2"}
+
+    shell.run(manager, "skep stack rollback site")
+    assert read() == {"1"}

@@ -63,6 +63,19 @@ def test_scope_builds_on_a_worker_and_shares_no_files(swarm, users, tmp_path):
     assert "shop-web" in swarm[0].skep("audit", "--format", "json")
 
 
+def test_scope_builds_on_the_image_of_its_own_service(users, tmp_path):
+    file = write(tmp_path, "")
+    (tmp_path / "compose.yaml").write_text("""services:
+  base: {build: ., profiles: [build]}
+  app:
+    build: {dockerfile_inline: "FROM blog-base\\nRUN grep content /f"}
+    deploy: {replicas: 0}""")
+
+    output = users["blog"].skep("stack", "deploy", "--queue", "-c", file, "blog").stdout
+
+    assert "Built blog-app" in output
+
+
 def test_foreign_name_and_host_network_are_refused(users, tmp_path):
     for service, error in (
         ("build: ., image: blog-web, pull_policy: build", "the image name blog-web"),

@@ -13,6 +13,7 @@ from manager.reporting.search import get_image
 from manager.state.core.query import View
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.queries.task_state import is_active
+from skep.api.image_mounts import iter_mounted_images
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.image_cleanup import ImageNeed, StoredImage
 
@@ -75,7 +76,11 @@ def index_cluster(view: View) -> NeedIndex:
 def index_tasks(view: View, node_id: str) -> NeedIndex:
     """Return the images of a node's unfinished tasks."""
     tasks = filter(is_active, view.tasks.by(node=node_id))
-    images = (SpecImage(get_image(task.spec), *get_task_access(task, view), "") for task in tasks)
+    images = (
+        SpecImage(image, *get_task_access(task, view), "")
+        for task in tasks
+        for image in (get_image(task.spec), *iter_mounted_images(task.spec))
+    )
     return NeedIndex(view, images)
 
 

@@ -26,11 +26,29 @@ _MAX_PATHS: Final = 200
 
 def list_used_paths(dockerfile: bytes) -> tuple[str, ...]:
     """Return normalized patterns of the paths that a Dockerfile reads; () for the whole context."""
+    sources = _list_sources(dockerfile)
+    paths = {*map(_normalize, sources)}
+    if "" in paths or len(paths) > _MAX_PATHS or any(map(_NEEDS_EXPANSION.search, sources)):
+        return ()
+    # Without any source, select only a name that no file has.
+    return tuple(sorted(paths)) or ("\0",)
+
+
+def list_named_paths(dockerfile: bytes) -> list[str]:
+    """Return the normalized pattern of each source, even if another selects the whole context."""
+    return [*map(_normalize, _list_sources(dockerfile))]
+
+
+def _normalize(source: str) -> str:
+    return posixpath.normpath(f"/{source}").lstrip("/")
+
+
+def _list_sources(dockerfile: bytes) -> set[str]:
     text = dockerfile.decode("utf-8-sig", errors="replace").replace("\r\n", "\n")
     if _ESCAPE_DIRECTIVE.search(text):
-        return ()
+        return {"."}
     text = _CONTINUATION.sub("", _COMMENT.sub("", text))
-    sources = {
+    return {
         source
         for name, flags, arguments in _INSTRUCTION.findall(text)
         for source in (
@@ -39,11 +57,6 @@ def list_used_paths(dockerfile: bytes) -> tuple[str, ...]:
             else _iterate_copy_sources(flags.split(), arguments)
         )
     }
-    paths = {posixpath.normpath(f"/{source}").lstrip("/") for source in sources}
-    if "" in paths or len(paths) > _MAX_PATHS or any(map(_NEEDS_EXPANSION.search, sources)):
-        return ()
-    # Without any source, select only a name that no file has.
-    return tuple(sorted(paths)) or ("\0",)
 
 
 def _iterate_copy_sources(flags: list[str], arguments: str) -> Iterator[str]:

@@ -7,25 +7,27 @@ inputs. So a plan needs no build, and its id changes with the source.
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterable, Mapping, Sequence
+import dataclasses
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest, StackPlan, StackSpec
+from skep.client.builds.order import order_builds
+from skep.client.builds.outdated import compute_inputs, select_outdated
 from skep.client.builds.plan import (
     BuildGroup,
     PendingBuild,
-    explain_build,
     fetch_build_plans,
     get_reference,
     group_services,
     pin_service,
     with_flags,
 )
-from skep.client.builds.source import read_source
 from skep.client.commands.stacks.hazards import confirm_hazards
 from skep.client.commands.stacks.hotfix import downgrade_busy_error
 from skep.client.commands.stacks.images import ImageLookup
@@ -49,7 +51,7 @@ class StackBuilds:
 
     def list_services(self) -> list[ServiceSpec]:
         """Return all services with built images; those that wait have their placeholder."""
-        return [*self.pinned, *(s for b in self.pending for s in b.pin(b.placeholder))]
+        return [*self.pinned, *(s for b in self.pending for s in b.pin())]
 
     def describe(self, plan: StackPlan) -> StackPlan:
         """Return a plan that lists the builds, and shows their placeholders as `(to be built)`."""
@@ -65,7 +67,7 @@ class StackBuilds:
             for c in plan.Changes
         ]
         phases = [replace(phase, Images=[*map(reword, phase.Images)]) for phase in plan.Phases]
-        summaries = [build.summarize() for build in self.pending]
+        summaries = [build.summarize() for build in self.pending if not build.reuse]
         return replace(
             plan,
             Changes=changes,
@@ -85,19 +87,27 @@ def plan_builds(
 ) -> StackBuilds:
     """Decide what to build, without building or uploading anything. Errors: SkepError."""
     result = StackBuilds()
-    builds = _drop_registry_images(args, stack, builds, lookup, result.notes)
-    definitions = {
-        name: with_flags(build.definition, pull=args.pull, no_cache=args.no_cache)
-        for name, build in builds.items()
+    apply_flags = partial(with_flags, pull=args.pull, no_cache=args.no_cache)
+    declared = {
+        n: dataclasses.replace(b, definition=apply_flags(b.definition)) for n, b in builds.items()
     }
-    groups = group_services(stack.Services, definitions)
+    active = {name: build for name, build in declared.items() if build.is_active}
+    builds = _drop_registry_images(args, stack, active, lookup, result.notes)
+    definitions = {name: build.definition for name, build in builds.items()}
+    groups = group_services(stack.Services, definitions) if builds else []
     if groups and args.build is False:
         _keep_deployed_images(api, stack.Name, groups, builds, result)
     elif groups:
         print_warnings(dict.fromkeys(text for build in builds.values() for text in build.warnings))
         if errors := dict.fromkeys(text for build in builds.values() for text in build.errors):
             raise ComposeError("\n".join(errors))
-        _compare_sources(api, stack.Name, groups, result)
+        spare = {name: build for name, build in declared.items() if name not in builds}
+        sources = order_builds(groups, spare, partial(_find_in_registry, args, lookup, spare))
+        plans = fetch_build_plans(api, stack.Name, [*sources], compute_inputs(sources))
+        result.pending, result.pinned = select_outdated(sources, plans)
+        print_warnings(dict.fromkeys(text for b in result.pending for text in b.source.warnings))
+        if not args.build:
+            print_warnings(dict.fromkeys(_iter_ignored_images(lookup, builds, result.pending)))
     return result
 
 
@@ -111,8 +121,8 @@ def build_images(
     from skep.client.builds.run import run_builds  # noqa: PLC0415 - only builds need threads
 
     _check_plan(api, args, request, builds)
-    digests = run_builds(api, args, builds.pending)
-    services = (s for b, d in zip(builds.pending, digests, strict=True) for s in b.pin(d))
+    results = run_builds(api, args, builds.pending)
+    services = (s for b, r in zip(builds.pending, results, strict=True) for s in b.pin(r))
     built = replace(request, Spec=with_services(request.Spec, services))
     if not request.PlanID:
         return built
@@ -189,25 +199,32 @@ def _keep_deployed_images(
                 raise SkepError(f"service {service.Name} has no image yet: leave out --no-build")
 
 
-def _compare_sources(
-    api: ApiClient,
-    stack: str,
-    groups: Sequence[BuildGroup],
-    result: StackBuilds,
-) -> None:
-    sources = [read_source(group.definition) for group in groups]
-    print_warnings(dict.fromkeys(text for source in sources for text in source.warnings))
-    plans = fetch_build_plans(api, stack, groups, [source.compute_digest() for source in sources])
-    for group, source, plan in zip(groups, sources, plans, strict=True):
-        waiting, reasons = [], []
-        for service in group.services:
-            deployed = plan.Deployed.get(service.Name)
-            if reason := explain_build(source, deployed):
-                waiting.append(service)
-                reasons.append(reason)
-            elif deployed is not None:
-                result.pinned.append(pin_service(service, deployed))
-        if waiting and plan.Problem:
-            raise SkepError(f"cannot build for {waiting[0].Name}: {plan.Problem}")
-        if waiting:
-            result.pending.append(PendingBuild(source, plan, waiting, reasons[0]))
+def _find_in_registry(
+    args: argparse.Namespace, lookup: ImageLookup, builds: Mapping[str, ServiceBuild], service: str
+) -> str:
+    """Return the registry's image that replaces a service's build, or ""."""
+    build = builds[service]
+    if not build.prefers_registry or args.build:
+        return ""
+    if args.resolve_image == "never" or "@" in build.image:
+        return build.image
+    digest = lookup.find_digest(service, build.image, in_registry=True)
+    return digest and f"{build.image}@{digest}"
+
+
+def _iter_ignored_images(
+    lookup: ImageLookup, builds: Mapping[str, ServiceBuild], pending: Sequence[PendingBuild]
+) -> Iterator[str]:
+    """Warn of the nodes' images that Compose would run instead of building. They may be stale."""
+    for name in (service.Name for build in pending for service in build.services):
+        build = builds.get(name)
+        if (
+            build
+            and build.prefers_registry
+            and lookup.find_digest(name, build.image, in_registry=False)
+        ):
+            yield (
+                f"a node has an image {build.image}, but the deploy builds its own, with only the "
+                "file's `args`: write `pull_policy: build` to confirm; to run the node's image, "
+                "remove `build`, or deploy with --no-build before the first build"
+            )

@@ -147,7 +147,7 @@ def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
 def _print_config(args: argparse.Namespace) -> None:
     loaded = load_from_arguments(args, lambda _: StackSettings(Defaults=args.defaults, IsNew=True))
     print_hazards(loaded.hazards)
-    for build in loaded.builds.values():
+    for build in (build for build in loaded.builds.values() if build.is_active):
         # A registry may provide a named image, and then its build does not matter.
         print_warnings((*build.warnings, *(build.errors if build.has_image else ())))
         if build.errors and not build.has_image:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 
 from skep.api.access.redaction import HIDDEN
-from skep.api.labels.table.services import BUILT_FROM
+from skep.api.labels.table.services import BUILT_FILES, BUILT_FROM
 from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.stacks import (
     IMAGE_LABEL,
@@ -49,7 +49,7 @@ _ABORTED_STATE_PHRASES = _STATE_PHRASES | {
     DeployState.ROLLED_BACK: "was rolled back",
     DeployState.ROLLBACK_FAILED: "could not be rolled back",
 }
-_IMAGE_LABEL_PATHS = (f"Labels.{IMAGE_LABEL}", f"Labels.{BUILT_FROM}")
+_IMAGE_LABEL_PATHS = (f"Labels.{IMAGE_LABEL}", f"Labels.{BUILT_FROM}", f"Labels.{BUILT_FILES}")
 _COMMON_PREFIX = re.compile(r"^TaskTemplate\.(ContainerSpec\.)?|^Mode\.Replicated\.")
 _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}$")
 _DURATION_PATH = re.compile(

@@ -63,6 +63,14 @@ class ImageLookup:
             self._results.update(zip(auth_by_image, results, strict=True))
         return {image: self._results[image] for image in image_by_service.values() if image}
 
+    def find_digest(self, service: str, image: str, *, in_registry: bool) -> str:
+        """Return the digest of an image in a registry, or else of one that only nodes have."""
+        image = parse_normalized(image).with_default_tag().familiar
+        remote = self.inspect({service: image})[image]
+        if isinstance(remote, str) or (remote.Descriptor.size != 0) != in_registry:
+            return ""
+        return remote.Descriptor.digest
+
     def select_in_registry(self, services: Sequence[ServiceSpec]) -> list[ServiceSpec]:
         """Return the services whose image a registry has."""
         images = {service.Name: get_image(_with_default_tag(service)) for service in services}

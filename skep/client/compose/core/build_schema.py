@@ -19,6 +19,7 @@ from skep.client.compose.core.support import (
 from skep.client.compose.core.values import Dictionary, Section, Value
 
 IMAGE_SCHEME: Final = "docker-image://"
+SERVICE_SCHEME: Final = "service:"
 
 _URL: Final = re.compile(r"(?:https?|git|ssh)://|git@")
 _PLATFORM: Final = re.compile(r"linux/[a-z0-9_]+(?:/[a-z0-9.]+)?")
@@ -40,12 +41,12 @@ def _read_named_contexts(value: Value) -> Dictionary:
     for name, text in contexts.items():
         if not text or name in ("context", "dockerfile"):
             raise InvalidValue("must be NAME=PATH, and no name may be context or dockerfile")
-        if text.startswith(("service:", "oci-layout://", "target:")):
+        if text.startswith(("oci-layout://", "target:")):
             raise InvalidValue(
-                f"not supported: {name} must be a directory, a URL or {IMAGE_SCHEME}NAME; for "
-                "another service's image, use one Dockerfile with a `target` for each service"
+                f"not supported: {name} must be a directory, a URL, {IMAGE_SCHEME}NAME or "
+                f"{SERVICE_SCHEME}NAME"
             )
-        if not is_url(text) and not text.startswith(IMAGE_SCHEME):
+        if not is_url(text) and not text.startswith((IMAGE_SCHEME, SERVICE_SCHEME)):
             contexts[name] = value.scope.resolve_path(text)
     return contexts
 

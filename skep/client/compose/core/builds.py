@@ -7,9 +7,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from msgspec import structs
+
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.stack_builds import MAIN_CONTEXT, MAX_SECRET_BYTES, BuildSettings
-from skep.client.compose.core.build_schema import IMAGE_SCHEME, is_url
+from skep.client.compose.core.build_schema import IMAGE_SCHEME, SERVICE_SCHEME, is_url
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.report import ComposeError, Location
 from skep.client.compose.core.values import Section, Unsupported
@@ -29,7 +31,8 @@ class BuildDefinition:
     directories:  the absolute path of each local context, by its name.
     dockerfile:   the path as written, relative to the main context; "" for the default.
     inline:       the text of `dockerfile_inline`.
-    secret_files: the files of the build's and the stack's secrets, which must not reach the image.
+    secret_files: the files of all secrets, which must not reach the image.
+    value_files:  the other files that may hold credentials, such as `.env`.
     """
 
     settings: BuildSettings
@@ -39,6 +42,8 @@ class BuildDefinition:
     platforms: tuple[str, ...] = ()
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     secret_files: tuple[str, ...] = ()
+    value_files: tuple[str, ...] = ()
+    omits_value_files: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,9 +51,12 @@ class ServiceBuild:
     """A service's build. Its `errors` and `warnings` count only if the deploy uses the build.
 
     prefers_registry:  the file names an image, and its `pull_policy` lets a registry provide it.
+    is_active:         false for a service of an inactive profile, which is built only as a base.
     """
 
     definition: BuildDefinition
+    image: str
+    is_active: bool
     has_image: bool
     prefers_registry: bool
     errors: tuple[str, ...] = ()
@@ -82,27 +90,61 @@ def take_build_secrets(model: Section) -> dict[str, Section]:
 
 
 def take_builds(
-    namespace: Namespace, secrets: Mapping[str, Section], read_file: ReadFile
+    namespace: Namespace,
+    inactive: Mapping[str, Section],
+    secrets: Mapping[str, Section],
+    read_file: ReadFile,
+    *,
+    omits_value_files: bool,
 ) -> dict[str, ServiceBuild]:
     """Return the builds by their service's full name, and give each such service an image."""
+    services, private = {**namespace.model["services"], **inactive}, namespace.report.private
+    names = {
+        key: namespace.qualify(key) if key in inactive else namespace.qualify_service(key)
+        for key, service in services.items()
+        if isinstance(service.get("build"), Section)
+    }
+    contexts = {key: IMAGE_SCHEME + s["image"] for key, s in services.items() if s.get("image")}
+    contexts |= {key: SERVICE_SCHEME + name for key, name in names.items()}
+    secret_files, value_files = tuple(private.secret_files), tuple(private.value_files)
     builds = {}
-    stack_secrets = namespace.model.get("secrets", {}).values()
-    stack_files = tuple(secret["file"] for secret in stack_secrets if secret.get("file"))
-    for key, service in namespace.model["services"].items():
-        if (build := service.pop("build", None)) is None:
-            continue
-        errors = [*build["errors"]]
-        policy = service.pop("pull_policy", "").lower()
+    for key, name in names.items():
+        service = services[key]
+        build, policy = service.pop("build"), service.pop("pull_policy", "").lower()
+        errors, has_image = [*build["errors"]], bool(service.get("image"))
         definition = _convert_build(build, service, secrets, read_file, errors)
-        builds[namespace.qualify_service(key)] = ServiceBuild(
-            definition=replace(definition, secret_files=definition.secret_files + stack_files),
-            has_image=bool(service.get("image")),
-            prefers_registry=bool(service.get("image")) and policy not in _BUILD_POLICIES,
+        definition = replace(
+            definition,
+            settings=_resolve_services(definition.settings, contexts, build, errors),
+            secret_files=secret_files,
+            value_files=value_files,
+            omits_value_files=omits_value_files,
+        )
+        service["image"] = service.get("image") or _derive_repository(namespace.name, key)
+        builds[name] = ServiceBuild(
+            definition=definition,
+            image=service["image"],
+            is_active=key not in inactive,
+            has_image=has_image,
+            prefers_registry=has_image and policy not in _BUILD_POLICIES,
             errors=tuple(errors),
             warnings=tuple(build["warnings"]),
         )
-        service["image"] = service.get("image") or _derive_repository(namespace.name, key)
     return builds
+
+
+def _resolve_services(
+    settings: BuildSettings, by_service: Mapping[str, str], build: Section, errors: list[str]
+) -> BuildSettings:
+    """Give each `service:` context its service's full name, or its image if it has no build."""
+    contexts = {}
+    for name, source in settings.NamedContexts.items():
+        key = source.removeprefix(SERVICE_SCHEME)
+        if key != source and key not in by_service:
+            errors.append(build.locate("additional_contexts").describe(f"{key} is not a service"))
+        else:
+            contexts[name] = source if key == source else by_service[key]
+    return structs.replace(settings, NamedContexts=contexts)
 
 
 def _derive_repository(stack: str, service: str) -> str:
@@ -126,14 +168,13 @@ def _convert_build(
     directories = {
         name: path
         for name, path in sorted(contexts.items())
-        if not is_url(path) and not path.startswith(IMAGE_SCHEME)
+        if not is_url(path) and not path.startswith((IMAGE_SCHEME, SERVICE_SCHEME))
     }
     main_context = contexts.pop(MAIN_CONTEXT)
     if build.get("dockerfile") and "dockerfile_inline" in build:
         location = build.locate("dockerfile_inline")
         errors.append(location.describe("cannot be combined with dockerfile"))
     values: dict[str, bytes] = {}
-    secret_files: list[str] = []
     for reference in build.get("secrets", ()):
         try:
             value = _read_secret(reference, secrets, read_file)
@@ -141,7 +182,6 @@ def _convert_build(
             errors.append(error.message)
             continue
         values[reference.get("target") or reference["source"]] = value
-        secret_files += filter(None, [secrets[reference["source"]].get("file")])
     network = build.get("network", "")
     settings = BuildSettings(
         Remote="" if MAIN_CONTEXT in directories else main_context,
@@ -171,7 +211,6 @@ def _convert_build(
         inline=build.get("dockerfile_inline"),
         platforms=(platform,) if "/" in platform else tuple(sorted(platforms)),
         secrets=values,
-        secret_files=tuple(secret_files),
     )
 
 

@@ -35,10 +35,14 @@ class PrivateValues:
 
     names:   the variable names from `.env` and from each `env_file`.
     values:  the values from `.env`, which interpolation can insert into any string.
+    secret_files:  the files of the secrets of every compose file that was read.
+    value_files:   `.env`, the env files, and the paths in secrets' commands. Some may not exist.
     """
 
     names: set[str] = field(default_factory=set)
     values: set[str] = field(default_factory=set)
+    secret_files: set[str] = field(default_factory=set)
+    value_files: set[str] = field(default_factory=set)
 
 
 def hide_values(changes: Sequence[StackChange], private: PrivateValues | None) -> list[StackChange]:

@@ -116,3 +116,20 @@ def test_label_does_not_vouch_for_an_image_that_was_set_by_hand(shop):
     deploy_built(shop, f"sha256:{'b' * 64}")
 
     assert plan(shop).Deployed == {}
+
+
+def test_base_is_built_for_the_platforms_of_its_users_on_one_upgraded_node(shop):
+    def query(node, *bases):
+        consumer = BuildConsumer(Name=node, Repository=node, Constraints=[f"node.id == {node}"])
+        return BuildQuery(Inputs="1", Services=[consumer], Bases=[*bases])
+
+    queries = [BuildQuery(Inputs="1", Services=[]), query("w1", 0), query("w2", 1), query("w1")]
+    request = BuildPlanRequest(Builds=queries, NodeID="w1")
+    assert "release 0.5.0" in plan_builds(shop.view, "shop", request, lambda *_: True)[0].Problem
+    set_node(shop, "w2", "aarch64", version=4)
+
+    plans = plan_builds(shop.view, "shop", request, lambda *_: True)
+
+    both = ["linux/amd64", "linux/arm64"]
+    assert [plan.Platforms for plan in plans] == [both, both, both[1:], both[:1]]
+    assert [plan.NodeID for plan in plans] == ["w2", "w2", "w2", "w1"]

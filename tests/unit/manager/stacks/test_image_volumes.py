@@ -1,0 +1,48 @@
+"""Volumes with the label `skep.from-image`."""
+
+import pytest
+
+from skep.api.types.stacks import StackDefaults
+from tests.unit.manager.stacks.built import built, volume
+from tests.unit.manager.stacks.harness import service, stack
+
+
+def release(number, owner="web", path="/app/static"):
+    labels = {"skep.from-image": owner} if owner else {}
+    return stack(
+        built("web", number, volume("shop_static", path, labels)),
+        built("nginx", 9, volume("shop_static", "/srv", labels)),
+        service("other"),
+    )
+
+
+def test_reader_follows_the_release_and_its_rollback(shop):
+    def read():
+        [mount] = shop.get("nginx").spec.TaskTemplate.ContainerSpec.Mounts
+        return mount.Source[-1], mount.ImageOptions.Subpath, mount.ReadOnly
+
+    shop.deploy(release(1), Defaults=StackDefaults.V0_5)
+    shop.deploy(release(2))
+    assert read() == ("2", "app/static", True)
+    assert shop.plan(release(2)).Changes == []
+
+    shop.roll_back()
+    assert read() == ("1", "app/static", True)
+
+
+def test_label_on_a_volume_in_use_needs_consent(shop):
+    shop.deploy(release(1, owner=""), Defaults=StackDefaults.V0_5)
+
+    assert any(hazard.Name.startswith("data:") for hazard in shop.plan(release(1)).Hazards)
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        ({"owner": "wbe"}, "has no service wbe"),
+        ({"owner": "other"}, "must mount the whole volume"),
+        ({"path": "/var/lib/mysql"}, "keeps a database"),
+    ],
+)
+def test_unsuitable_service_is_refused(shop, options, error):
+    assert error in shop.plan(release(1, **options)).Errors[0]
