@@ -9,6 +9,8 @@
     apply.py                write a stack's spec, or an earlier snapshot, into a transaction
     services.py             write a stack's services
     secrets_and_configs.py  write a stack's secrets and configs
+    credentials.py          keep replaced secrets from returning
+    variables.py            do the same for credentials in plain variables
     changeset.py            collect the changes, warnings and errors of those writes
     phases.py               split the writes into steps (core/phases.py, core/pulls.py)
     core/backups.py         back up volumes before anything changes
