@@ -264,6 +264,22 @@ BACKUP_TURNS: Final = _corrected(
     "can hold up other scopes' backups and restores, and passes `skep status`",
     "lets them pass, and is a warning after ten minutes",
 )
+SOCKET_STACKS: Final = _stack_default(
+    "a stack with a replicated service that mounts Docker's socket",
+    "spreads over the nodes",
+    "stays on one node",
+)
+PLAN_NOTES: Final = _corrected(
+    "a guess or a difference from Compose, in a stack with the defaults 0.4.0 or later,",
+    "is not shown",
+    "is a note on the standard error, until a deploy has shown it",
+)
+COMPOSE_VALUES: Final = _corrected(
+    "`platform: arm64`, a build's context at `github.com/`, several addresses for one of "
+    "`extra_hosts`, or an override of one of `devices`",
+    "is misread",
+    "is read as Compose does",
+)
 UNDECIDED_CHECKS: Final = _corrected(
     "a canary's check whose results are clearly bad, but too few to fail it",
     "is `passing` or `pending`, and lets the step end",
