@@ -17,7 +17,6 @@ from manager.stacks.core.admission import check_deadline
 from manager.stacks.core.ended_backups import iter_backup_hazards
 from manager.stacks.core.exited_servers import iter_rerun_hazards
 from manager.stacks.core.history import (
-    ROLLBACK_SUMMARY,
     check_notes,
     find_matching_revision,
     iter_removals,
@@ -41,10 +40,12 @@ from manager.state.queries.volume_ids import VolumeID
 from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.behavior_changes.v0_5 import HURRIED_ROLLBACKS
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.hazards import HazardKind
 from skep.api.types.stacks import (
     ABORTED_BY,
+    ROLLBACK_SUMMARY,
     DeployState,
     StackChange,
     StackDeployResponse,
@@ -89,6 +90,12 @@ async def roll_back_stack(
     images = await check_snapshot_images(env, snapshot)
 
     def change(tx: Transaction) -> StackDeployResponse:
+        if hurried := _find_hurried_rollback(tx, stack, request):
+            _make_rollbacks_immediate(tx, stack, request)
+            return StackDeployResponse(Revision=hurried.number, Defaults=hurried.defaults)
+        return record_notes(tx, stack, start(tx), request)
+
+    def start(tx: Transaction) -> StackDeployResponse:
         if request.RestoreSecrets is False:
             keep_deployed_secrets(tx, stack)
         if not request.Revision and (number := _abort(tx, stack, principal.author)):
@@ -112,13 +119,31 @@ async def roll_back_stack(
         changes = reword_for_rollback(response.Changes, changeset.defaults)
         return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 
-    return await env.store.update(lambda tx: record_notes(tx, stack, change(tx), request))
+    return await env.store.update(change)
+
+
+def _find_hurried_rollback(
+    tx: Transaction, stack: str, request: StackRollbackRequest
+) -> StackRevision | None:
+    """Return the rollback in progress, if the request makes it immediate instead of undoing it."""
+    running = find_in_progress(tx, stack)
+    if running is None or request.Revision or not request.Immediate:
+        return None
+    is_rollback = (
+        running.summary.startswith(ROLLBACK_SUMMARY) and running.state is DeployState.DEPLOYING
+    )
+    return running if is_rollback and running.defaults.includes(HURRIED_ROLLBACKS) else None
 
 
 def _simulate_rollback(
     tx: Transaction, stack: str, request: StackRollbackRequest, images: StackImages
 ) -> tuple[StackSnapshot, StackRollbackPlan]:
     """Return a rollback's target and plan. Errors: NotFound, DeployInProgress."""
+    if hurried := _find_hurried_rollback(tx, stack, request):
+        number = int(hurried.summary.removeprefix(ROLLBACK_SUMMARY))
+        return StackSnapshot(), StackRollbackPlan(
+            Stack=stack, Revision=number, Defaults=hurried.defaults
+        )
     if find_in_progress(tx, stack) is not None and not request.Revision:
         return StackSnapshot(), _simulate_abort(tx, stack, request)
     check_idle(tx, stack)

@@ -47,6 +47,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("exec", "skep.client.commands.services.exec:EXEC", "run a command in a running task or container"),
         Entry("run", "skep.client.commands.services.run:RUN", "run a command in a one-off task, or start a job now"),
         Entry("promote", "skep.client.commands.project.rollouts:PROMOTE", "advance the canaries to their next steps"),
+        Entry("rollback", "skep.client.commands.project.rollback:ROLLBACK", "undo the deploy in progress, or the last release"),
     ),
     "Deploy": (
         Entry("stack", "", "plan, deploy, inspect, roll back and remove whole stacks"),

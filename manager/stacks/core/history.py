@@ -26,6 +26,7 @@ from skep.api.types.stacks import (
     DIRTY_SUFFIX,
     MAX_COMMIT_LENGTH,
     MAX_MESSAGE_LENGTH,
+    ROLLBACK_SUMMARY,
     DeployState,
     FieldChange,
     StackChange,
@@ -39,9 +40,6 @@ from skep.api.types.stacks import (
 
 KEPT_REVISIONS: Final = 10
 """Number of revisions to keep per stack, applied separately to deployed and other revisions."""
-
-ROLLBACK_SUMMARY: Final = "rollback to revision "
-"""Prefix of a rollback's summary, followed by the revision number. Release 0.3.0 wrote it too."""
 
 _MESSAGE_IGNORED_WARNING: Final = "there is no new revision, so the message is not recorded"
 

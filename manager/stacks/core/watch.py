@@ -28,7 +28,6 @@ from manager.rollouts.core.outages import (
     find_outage_end_ns,
 )
 from manager.services.core.spec_diff import is_same_release
-from manager.stacks.core.history import ROLLBACK_SUMMARY
 from manager.stacks.core.hotfix import list_written_services
 from manager.stacks.core.members import take_snapshot, with_network_names
 from manager.state.core.additions import FIELDS
@@ -43,7 +42,7 @@ from manager.state.queries.stacks import list_services
 from skep.api.behavior_changes.v0_4 import WHOLE_RELEASES
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.overview import FindingLevel
-from skep.api.types.stacks import WatchState
+from skep.api.types.stacks import ROLLBACK_SUMMARY, WatchState
 from skep.api.types.tasks import TaskSpec
 from skep.process.times import MINUTE_NS, SECOND_NS
 

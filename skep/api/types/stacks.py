@@ -30,6 +30,9 @@ MAX_COMMIT_LENGTH = 100
 DIRTY_SUFFIX = "-dirty"
 """Suffix of a revision's commit if the checkout had uncommitted changes."""
 
+ROLLBACK_SUMMARY = "rollback to revision "
+"""Prefix of a rollback's summary, followed by the revision number. Release 0.3.0 wrote it too."""
+
 ABORTED_BY = "aborted by "
 """Prefix of a revision's reason if a user rolled back its deploy. The user's name follows."""
 

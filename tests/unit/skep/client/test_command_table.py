@@ -84,6 +84,30 @@ def test_help_of_a_group_lists_its_commands(name: str, capsys: pytest.CaptureFix
     assert listed == set(list_children(Entry(name, "", "")))
 
 
+@pytest.mark.parametrize("words", [[], ["--help"], ["help"]])
+def test_help_fits_one_screen_and_starts_with_the_daily_verbs(
+    words: list[str], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "200")
+    assert main(words) == 0
+
+    lines = capsys.readouterr().out.splitlines()
+    listed = " ".join(line.split()[0] for line in lines if line.startswith(" "))
+    assert len(lines) < 24  # the prompt takes the last line
+    assert max(map(len, lines)) < 80
+    assert listed.startswith("init plan deploy status ps logs exec run promote rollback ")
+
+
+@pytest.mark.parametrize("verb", ["plan", "deploy", "status", "ps", "logs", "rollback"])
+def test_daily_verb_has_every_flag_of_its_long_form(verb: str) -> None:
+    short, long = (
+        {flag for action in build_parser(ENTRIES[name]).arguments for flag in action.option_strings}
+        for name in (verb, f"stack {verb}")
+    )
+
+    assert short >= long | {"--stack"}
+
+
 def test_manual_has_every_exit_code() -> None:
     documented = re.findall(
         r"^\| (\d+) \|", (ROOT / "docs/reference/cli.md").read_text(), re.MULTILINE

@@ -49,7 +49,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("roll", "rollout :4"),
+        ("roll", "rollback rollout :4"),
         ("help rollout ab", "abort :4"),
         ("--cont", "--context :4"),
         ("-c ", "default :4"),

@@ -1,0 +1,141 @@
+"""`skep rollback`: undo the newest change of the project's stack.
+
+It is `skep stack rollback`, except in the states in which that would undo the wrong change.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from functools import partial
+
+from skep.api.behavior_changes.v0_4 import SECOND_ROLLBACK
+from skep.api.behavior_changes.v0_5 import HURRIED_ROLLBACKS
+from skep.api.errors import Conflict
+from skep.api.types.contents import VersionUse
+from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.stacks import ROLLBACK_SUMMARY, DeployState, StackHistoryEntry, StackStatus
+from skep.client.command import Command
+from skep.client.commands.project.rollouts import fetch_rollouts
+from skep.client.commands.project.verb import add_project_flags, open_stack
+from skep.client.commands.stacks import deploy
+from skep.client.commands.stacks.watch import WAIT_HELP, watch_deploy
+from skep.client.connection.api_client import ApiClient, api_path, connect
+from skep.client.connection.objects import fetch_if_allowed
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import print_object
+from skep.client.output.progress import Progress
+from skep.client.output.terminal import print_warning
+from skep.client.waiting import wait
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_project_flags(parser)
+    deploy.ROLLBACK.add_arguments(parser)
+
+
+def _roll_back(args: argparse.Namespace) -> int | None:
+    with open_stack(args, "Outside a stack, run `skep service rollback`.") as stack:
+        api, revision = connect(args), stack.Revision
+        if args.to is not None:
+            return deploy.ROLLBACK.run(args)
+        if revision is not None and not revision.State.is_final:
+            can_hurry = args.now and stack.Defaults.includes(HURRIED_ROLLBACKS)
+            is_hurried = can_hurry and revision.State is DeployState.DEPLOYING and not args.dry_run
+            if _is_rollback(revision) and not is_hurried:
+                return _join_rollback(api, args, stack, revision)
+        elif rollouts := fetch_rollouts(api, stack):
+            return _abort_rollouts(api, args, rollouts)
+        elif revision is not None:
+            _check_last_result(stack, revision)
+        return deploy.ROLLBACK.run(args)
+
+
+def _is_rollback(revision: StackHistoryEntry) -> bool:
+    return revision.Summary.startswith(ROLLBACK_SUMMARY)
+
+
+def _join_rollback(
+    api: ApiClient, args: argparse.Namespace, stack: StackStatus, revision: StackHistoryEntry
+) -> ExitCode:
+    """Wait for a rollback in progress. Undoing it would bring the bad release back."""
+    if args.dry_run or args.detach or not args.format:
+        line = f"The {revision.Summary} of stack {stack.Name} is already in progress."
+        print_object(args, stack, [] if args.quiet else [line])
+    if args.dry_run:
+        return ExitCode.OK
+    if args.now or args.message or args.restore_secrets is not None:
+        print_warning("the rollback continues with the flags that it was started with")
+    return ExitCode.OK if args.detach else watch_deploy(api, args, stack.Name, revision.Number)
+
+
+def _check_last_result(stack: StackStatus, revision: StackHistoryEntry) -> None:
+    """Reject a rollback that would end at the release that the previous rollback tried to leave."""
+    advice = f"choose a revision from `skep stack history {stack.Name}` with --to"
+    if not _is_rollback(revision):
+        if revision.State is DeployState.ROLLED_BACK:
+            print_warning(
+                f"revision {revision.Number} is already rolled back, so the serving release "
+                f"stays. To go further back, {advice}"
+            )
+    elif revision.State is not DeployState.DEPLOYED:
+        raise Conflict(f"the {revision.Summary} did not succeed ({revision.Reason}): {advice}")
+    elif not stack.Defaults.includes(SECOND_ROLLBACK):
+        raise Conflict(
+            f"with the defaults {stack.Defaults}, a second rollback would undo the first: {advice}"
+        )
+
+
+def _abort_rollouts(
+    api: ApiClient, args: argparse.Namespace, rollouts: Sequence[RolloutStatus]
+) -> ExitCode:
+    """Abort the rollouts that a rotation or an update of a service has started."""
+    names = [rollout.Service for rollout in rollouts]
+    rotated = {kind: _list_rotated(api, kind, names) for kind in ("secret", "config")}
+    if rotated["secret"] and args.restore_secrets is False:
+        raise Conflict(
+            f"the newest change is the rotation of {', '.join(rotated['secret'])}, which "
+            "--keep-secrets would keep. To roll the code back, choose a revision with --to"
+        )
+    for rollout in rollouts:
+        status, line = rollout, f"A rollback would abort the rollout of {rollout.Service}."
+        if not args.dry_run:
+            path = api_path("services", rollout.Service, "rollout", "abort")
+            status = api.post(path, RolloutStatus, query={"revision": rollout.NewRevision})
+            line = f"{status.Service}: {status.Message}"
+        print_object(args, status, [] if args.quiet else [line])
+    for kind, rotated_names in rotated.items():
+        for name in rotated_names:
+            print_warning(
+                f"the {kind} {name} keeps its new version, also in the other services that use "
+                f"it: `skep {kind} rollback {name}` takes it back everywhere"
+            )
+    if args.dry_run or args.detach:
+        return ExitCode.OK
+    return wait(args, partial(_poll_aborts, api, names), on_timeout="the rollback continues")
+
+
+def _list_rotated(api: ApiClient, kind: str, services: Sequence[str]) -> list[str]:
+    """Return the secrets or configs of which the services' old tasks have an older version."""
+    uses = fetch_if_allowed(api, f"/cluster/{kind}s/usage", list[VersionUse]) or ()
+    return sorted(
+        {u.Name for u in uses if u.Service in services and u.Use == "stable" and not u.IsCurrent}
+    )
+
+
+def _poll_aborts(api: ApiClient, names: Sequence[str], progress: Progress) -> ExitCode | None:
+    """Return OK once the new tasks are gone. A global service replaces them in batches."""
+    rollouts = [api.get(api_path("services", name, "rollout"), RolloutStatus) for name in names]
+    pending = [r for r in rollouts if r.IsStale or (r.State == "aborted" and r.NewTasks)]
+    progress.update(*(f"{r.Service}: {r.NewTasks} new tasks still run" for r in pending))
+    return None if pending else ExitCode.OK
+
+
+ROLLBACK = Command(
+    description="Undo the project's newest change. During a deploy, also in its canary, undo that "
+    "deploy. During the canary of a rotation, abort only that canary. During a rollback, wait for "
+    f"it. Otherwise return to the previous release, without canaries.\n\n{WAIT_HELP}",
+    examples=("skep rollback", "skep rollback --now", "skep rollback --to 3 --dry-run"),
+    add_arguments=_add_arguments,
+    run=_roll_back,
+)
