@@ -146,6 +146,7 @@ KINDS: Final[dict[str, int]] = {
     "alert_queue": 4,
     "volume_backup": 4,
     "backup_repository": 4,
+    "revocation": 5,
 }
 """The schema version that added each object kind."""
 
