@@ -9,6 +9,7 @@ from manager.feature import FeatureEnv, ManagerFeature
 from manager.loops.controller import run_on_demand
 from manager.loops.term import Term
 from manager.orchestrator.claims import routes
+from manager.orchestrator.claims.same_node_loop import run_same_node_loop
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
 from manager.orchestrator.cron_jobs import CronJobLoop
@@ -30,6 +31,7 @@ def _start_term(term: Term, _env: FeatureEnv) -> None:
     term.add_loop("orchestrate", orchestrator.run)
     term.add_loop("reap", ReapLoop(store, clock).run)
     term.add_loop("constraints", ConstraintEnforcerLoop(store, clock).run)
+    term.add_loop("same node", partial(run_same_node_loop, store, clock))
     term.add_loop("drains", partial(run_on_demand, store, NODES, is_draining, drains.run))
     term.add_loop("orphans", OrphanLoop(store, clock, now_ns).run)
     term.add_loop("cron jobs", partial(run_on_demand, store, SERVICES, _is_job, cron_jobs.run))

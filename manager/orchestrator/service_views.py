@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from manager.orchestrator.claims.core.consumers import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.claims.core.same_node import is_member, list_member_claims, list_members
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.dependencies import (
@@ -27,6 +28,7 @@ from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows, View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -96,12 +98,18 @@ def build_service_view(
         defaults_to_start_first=uses_safe_updates and starts_first_by_default(view, service),
         waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
-        has_claims=has_claims(view, service),
+        has_claims=has_claims(view, service) or _follows_claims(view, service),
         anchored_task_ids=frozenset(find_anchors(view, tasks)),
         is_exclusive_job=is_exclusive_job(view, service),
         waits_for_attempt=bool(earlier_attempt),
         omitted=omitted,
     )
+
+
+def _follows_claims(view: View, service: Service) -> bool:
+    """Return whether `skep.same-node` ties a service to the data of other services."""
+    members = list_members(view, get_owner(service)) if is_member(service.spec) else []
+    return bool(members and list_member_claims(view, members))
 
 
 def _is_pinned(view: View, task: Task) -> bool:
@@ -180,4 +188,4 @@ def should_rebalance(view: View, service: Service) -> bool:
     inherits = not REBALANCE.is_set(spec.Labels)
     is_enabled = REBALANCE.read(cluster.spec.Labels if cluster and inherits else spec.Labels)
     is_movable = not is_stateful(spec) and not list_cluster_mounts(spec.TaskTemplate)
-    return is_enabled and is_movable and not has_claims(view, service)
+    return is_enabled and is_movable and not is_member(spec) and not has_claims(view, service)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from manager.orchestrator.claims.core.same_node import is_member_task
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.reload_progress import get_ready_ns
 from manager.orchestrator.service_views import get_abort_time_ns, list_slot_tasks, should_rebalance
@@ -39,7 +40,7 @@ class TaskTriggers:
         old, task = event.old, event.object
         if event.action is StoreAction.REMOVE:
             return self._was_last_task(task)
-        if task.reload is not None and old is not None and _has_reload_result(old, task):
+        if old is not None and (_has_reload_result(old, task) or _is_stopped_member(old, task)):
             return True
         state = task.status.State
         has_new_state = state is not (TaskState.NEW if old is None else old.status.State)
@@ -113,7 +114,12 @@ class TaskTriggers:
 
 def _has_reload_result(old: Task, task: Task) -> bool:
     """Return whether a task's reload has just succeeded or failed."""
-    return old.reload != task.reload and bool(get_ready_ns(task))
+    return task.reload is not None and old.reload != task.reload and bool(get_ready_ns(task))
+
+
+def _is_stopped_member(old: Task, task: Task) -> bool:
+    """Return whether claims/same_node_loop.py may have stopped a task, and so emptied its slot."""
+    return old.desired_state < task.desired_state is TaskState.SHUTDOWN and is_member_task(task)
 
 
 def _is_updating(view: View, service: Service) -> bool:

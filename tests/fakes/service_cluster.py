@@ -15,6 +15,7 @@ from manager.dispatcher.core.assign import AssignedObject, AssignmentChange, Ass
 from manager.dispatcher.loop import DispatchLoop
 from manager.health.core.partitions import PartitionTracker
 from manager.health.loop import track_partitioned_nodes
+from manager.orchestrator.claims.same_node_loop import run_same_node_loop
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
 from manager.orchestrator.cron_jobs import CronJobLoop
@@ -188,6 +189,7 @@ class ServiceCluster:
             ReapLoop(store, clock).run,
             RetentionLoop(store, clock, SECRETS).run,
             ConstraintEnforcerLoop(store, clock).run,
+            lambda: run_same_node_loop(store, clock),
             OrphanLoop(store, clock, store.now_ns).run,
             CronJobLoop(store, clock, store.now_ns).run,
             RolloutLoop(store, clock, store.now_ns, self.reports, self.sessions.connections).run,

@@ -22,6 +22,7 @@ from manager.orchestrator.claims.core.consumers import (
     list_slots,
 )
 from manager.orchestrator.claims.core.mounts import DataKind
+from manager.orchestrator.claims.core.same_node import is_member, list_member_claims, list_members
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.queries.scopes import may_use_volume
@@ -80,6 +81,31 @@ def find_group(state: State, location: DataLocation, index: SlotIndex | None = N
     return DataGroup(
         node_id=location.node_id, sources=sources, slots=slots, claims=claims, unclaimed=unclaimed
     )
+
+
+def add_member_data(state: State, group: DataGroup, index: SlotIndex | None = None) -> DataGroup:
+    """Return a group with the other data on its node that `skep.same-node` ties to it."""
+    for claim in list_member_claims(state, list_tied_members(state, group.slots)):
+        if claim.node_id != group.node_id or claim in group.claims or not claim.sources:
+            continue
+        location = DataLocation(
+            name=claim.sources[0], owner=claim.owner, node_id=claim.node_id, claims=[claim]
+        )
+        other = find_group(state, location, index)
+        group = DataGroup(
+            node_id=group.node_id,
+            sources=[*dict.fromkeys([*group.sources, *other.sources])],
+            slots=[*group.slots, *(slot for slot in other.slots if slot not in group.slots)],
+            claims=dedupe_claims([*group.claims, *other.claims]),
+            unclaimed=other.unclaimed | group.unclaimed,
+        )
+    return group
+
+
+def list_tied_members(state: State, slots: Sequence[VolumeConsumer]) -> list[VolumeConsumer]:
+    """Return the services that `skep.same-node` keeps on one node with any of these slots."""
+    stacks = sorted({slot.stack for slot in slots if is_member(slot.spec)})
+    return [member for stack in stacks for member in list_members(state.unfiltered, stack)]
 
 
 def list_written_together(state: State, group: DataGroup, volume: str) -> list[str]:

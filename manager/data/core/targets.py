@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from manager.data.core.groups import list_tied_members
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, list_slots
 from manager.orchestrator.claims.core.node_choice import (
     iter_nodes_with_capacity,
@@ -48,12 +49,15 @@ def choose_node(state: State, demand: Demand, nodes: Sequence[Node]) -> Node:
     """
     names = {slot.name for slot in demand.slots}
     stack_node_ids = {c.node_id for c in state.claims.by(owner=demand.owner) if demand.owner}
+    members = list_tied_members(state, demand.slots)
+    member_node_ids = {n.id for n in list_suitable_nodes(state, members)} if members else set()
 
-    def rank(node: Node) -> tuple[bool, bool, bool, int, str]:
+    def rank(node: Node) -> tuple[bool, bool, bool, bool, int, str]:
         tasks, arrivals = state.tasks.by(node=node.id), demand.arrivals.get(node.id, ())
         services = {t.service_name for t in tasks if is_live_task(t)} | {s.name for s in arrivals}
         return (
-            bool(names & services),
+            node.id not in member_node_ids,
+            bool(names & services) and not members,
             any(node_volume_id(node.id, name) in state.node_volumes for name in demand.volumes),
             node.id not in stack_node_ids and all(s.stack != demand.owner for s in arrivals),
             len(tasks) + len(arrivals),

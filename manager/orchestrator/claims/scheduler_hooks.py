@@ -9,10 +9,15 @@ from msgspec.structs import replace
 from manager.orchestrator.claims.core.binding import reserve_node
 from manager.orchestrator.claims.core.consumers import State, may_have_claims
 from manager.orchestrator.claims.core.placement import explain_pending, pin_or_hold
+from manager.orchestrator.claims.core.same_node import is_member_task
 from manager.orchestrator.data_loss.core.absent_nodes import explain_wait_for_volume
 from manager.scheduler.core.place import NO_NODE
 from manager.scheduler.loop import ClaimHooks
 from manager.state.objects.task import Task
+
+
+def _may_apply(state: State, task: Task) -> bool:
+    return may_have_claims(state, task) or is_member_task(task)
 
 
 def _pin(state: State, task: Task) -> Task:
@@ -26,5 +31,5 @@ def _explain(state: State, task: Task, reason: str) -> str:
 
 
 CLAIM_HOOKS: Final = ClaimHooks(
-    may_apply=may_have_claims, pin=_pin, reserve=reserve_node, explain=_explain
+    may_apply=_may_apply, pin=_pin, reserve=reserve_node, explain=_explain
 )

@@ -11,13 +11,15 @@ from collections.abc import Mapping
 from typing import Final
 
 from skep.api.labels.registry import LABELS
+from skep.api.labels.table.services import SAME_NODE
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.wire_version import required_version
 
 _WIRE_VERSION_BY_RELEASE: Final = {"0.3.0": 2, "0.4.0": 3}
 TASK_LABELS: Final[Mapping[str, int]] = {
-    label.prefix: _WIRE_VERSION_BY_RELEASE[label.since]
+    # Only the scheduler reads SAME_NODE, so every node suits it.
+    label.prefix: 1 if label is SAME_NODE else _WIRE_VERSION_BY_RELEASE[label.since]
     for label in LABELS.values()
     if label.replaces_tasks
 }

@@ -6,7 +6,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from manager.data.core.groups import DataGroup, claim_group, find_group, index_slots
+from manager.data.core.groups import (
+    DataGroup,
+    add_member_data,
+    claim_group,
+    find_group,
+    index_slots,
+    list_tied_members,
+)
 from manager.data.core.locations import DataLocation, locate_data
 from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict, start_operation
@@ -53,7 +60,7 @@ def start_moves(
     for location in locations:
         if target is not None and location.node_id == target.id:
             continue
-        group = find_group(tx, location, index)
+        group = add_member_data(tx, find_group(tx, location, index), index)
         move = VolumeOperation(
             id=new_id(),
             owner=location.owner,
@@ -77,7 +84,8 @@ def start_moves(
 def check_move(state: State, move: VolumeOperation) -> None:
     """Check that a move in progress can still end well. Errors: MoveRefused."""
     location = locate_data(state, move.volumes[0], owner=move.owner)
-    group, target = find_group(state, location), state.nodes.get(move.target_node_id)
+    group = add_member_data(state, find_group(state, location))
+    target = state.nodes.get(move.target_node_id)
     if new := [
         name for name in group.sources if name not in move.volumes and _is_kept(state, group, name)
     ]:
@@ -179,11 +187,13 @@ def _choose_target(
     nodes: Sequence[Node],
     arrivals: Mapping[str, Sequence[VolumeConsumer]],
 ) -> Node:
+    names = {slot.name for slot in group.slots}
+    followers = [m for m in list_tied_members(state, group.slots) if m.name not in names]
     demand = Demand(
         volumes=group.sources,
         owner=location.owner,
         source_id=group.node_id,
-        slots=group.slots,
+        slots=[*group.slots, *followers],
         arrivals=arrivals,
     )
     try:

@@ -48,6 +48,7 @@ from manager.orchestrator.claims.core.labels import (
 from manager.orchestrator.claims.core.mounts import list_data_mounts
 from manager.orchestrator.claims.core.node_choice import choose_group_node, count_tasks
 from manager.orchestrator.claims.core.placement import find_pin
+from manager.orchestrator.claims.core.same_node import find_member_node, list_followed_members
 from manager.orchestrator.claims.core.writers import build_guard_labels, find_task_conflict
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.overlap import has_several_replicas
@@ -118,6 +119,10 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         if has_claims or NAMESPACE_LABEL in task.service_labels
         else None
     )
+    members = list_followed_members(tx, task)
+    follows = members and not (consumer and find_pin(tx, consumer).node_id)
+    if follows and find_member_node(tx, members) not in ("", task.node_id):
+        return None
     # An older leader may have stored `skep.stateful` before all managers could read claims.
     if consumer is None or tx.schema < KINDS[CLAIMS.kind]:
         return task
@@ -126,7 +131,8 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         pin = find_pin(tx, consumer)
         if pin.node_id not in ("", task.node_id) or find_hold(tx, pin.claims):
             return None
-        pinned_id = pin.node_id or _choose_initial_node(tx, consumer, task.node_id)
+        is_decided = follows or pin.node_id
+        pinned_id = task.node_id if is_decided else _choose_initial_node(tx, consumer, task.node_id)
         _reserve(tx, consumer, replace(task, node_id=pinned_id))
         if pinned_id != task.node_id:
             return None

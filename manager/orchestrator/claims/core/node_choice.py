@@ -74,7 +74,7 @@ def choose_group_node(
 
     preferred_ids:  node ids, best first; the last id is the scheduler's choice.
     """
-    ranks = {node_id: preferred_ids.index(node_id) for node_id in preferred_ids}
+    ranks = {node_id: rank for rank, node_id in enumerate(dict.fromkeys(preferred_ids))}
     avoided_ids = {
         node_id
         for consumer in group

@@ -24,12 +24,20 @@ from manager.orchestrator.claims.core.consumers import (
     may_have_claims,
 )
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
+from manager.orchestrator.claims.core.same_node import (
+    LEAVE_HINT,
+    choose_member_node,
+    explain_no_member_node,
+    list_followed_members,
+    list_member_claims,
+)
 from manager.orchestrator.claims.core.writers import find_task_conflict
 from manager.scheduler.core.place import NO_NODE
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import (
+    get_node_name,
     has_disk_fault,
     is_disconnected,
     is_down_but_serving,
@@ -76,6 +84,8 @@ def pin_to_claim(state: State, task: Task) -> Task:
     """
     consumer = _get_pending_consumer(state, task)
     node_id = "" if consumer is None else find_pin(state, consumer).node_id
+    if not node_id and (members := _list_pending_members(state, task)):
+        node_id = choose_member_node(state, members)
     return replace(task, node_id=node_id) if node_id else task
 
 
@@ -93,12 +103,33 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
     consumer = _get_pending_consumer(state, task)
     pin = Pin() if consumer is None else find_pin(state, consumer)
     if consumer is None or not pin.node_id:
-        return reason
+        members = _list_pending_members(state, task)
+        return _explain_member(state, task, members, reason) if members else reason
     if (operation := find_hold(state, pin.claims)) is not None:
         return f"waits for the {operation.title}"
     if pin.node_id == NO_NODE:
         return _explain_no_node(state, consumer, pin.claims)
     return _explain_pinned(state, task, consumer, pin, reason)
+
+
+def _list_pending_members(state: State, task: Task) -> list[VolumeConsumer]:
+    return list_followed_members(state, task) if task.status.State is TaskState.PENDING else []
+
+
+def _explain_member(
+    state: State, task: Task, members: Sequence[VolumeConsumer], reason: str
+) -> str:
+    """Return why a task cannot start on the node of its stack's `skep.same-node` services."""
+    node_id = choose_member_node(state, members)
+    if node_id == NO_NODE:
+        return explain_no_member_node(members, "meets all their constraints")
+    if writer := _explain_other_writer(state, replace(task, node_id=node_id)):
+        return writer
+    node, claims = state.nodes.get(node_id), list_member_claims(state, members)
+    name = get_hostname(state, claims[0]) if claims else get_node_name(state, node_id)
+    cause = _describe_unavailability(node) or f"cannot take the task: {reason}"
+    data = f"{_describe_claim(claims[0])} on " if claims else ""
+    return f"waits for {data}{name}, which {cause}: its stack stays on one node; {LEAVE_HINT}"
 
 
 def _explain_pinned(

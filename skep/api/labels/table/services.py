@@ -25,6 +25,7 @@ from skep.api.labels.value_types import (
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import VolumeUse
 from skep.api.types.services import UpdateOrder
+from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import RestartCondition
 
 SCHEDULES: Final = Topic("scheduled jobs", "reference/services.md#jobs", "skep.schedule.")
@@ -38,6 +39,7 @@ REBALANCING: Final = Topic(
 DATA: Final = Topic("stateful services", "reference/stateful.md")
 BUILD_RECORDS: Final = Topic("records of built images", "reference/deploy-from-source.md")
 IMAGE_VOLUMES: Final = Topic("volumes that follow an image", "reference/deploy-from-source.md")
+SAME_NODES: Final = Topic("stacks on one node", "reference/compose-files.md#dockers-socket")
 BUILDS: Final = Topic("builds in a deploy", "reference/deploy-from-source.md")
 
 MAX_DEPENDENCIES_LENGTH: Final = 4096
@@ -244,6 +246,27 @@ STATEFUL: Final[Label[bool]] = Label(
     ),
     help="`true` binds each replica to its node and its volumes. With `false`, the service runs "
     "anywhere, whatever it mounts.",
+)
+SAME_NODE: Final[Label[bool]] = Label(
+    name="skep.same-node",
+    type=BOOLEAN,
+    topic=SAME_NODES,
+    since="0.5.0",
+    access=Access.USER,
+    default_note="`skep stack deploy` sets it if a service mounts Docker's socket",
+    needs=(
+        Prerequisite(
+            "a replicated service or job of a stack",
+            is_met_by_service=lambda spec: (
+                not SAME_NODE.read(spec.Labels)
+                or (
+                    NAMESPACE_LABEL in spec.Labels and not (spec.Mode.Global or spec.Mode.GlobalJob)
+                )
+            ),
+        ),
+    ),
+    replaces_tasks=True,
+    help="Runs the service on the same node as the stack's other services with this label.",
 )
 MOVE_FLUSH: Final = Label(
     name="skep.move.flush",
