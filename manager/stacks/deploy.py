@@ -24,12 +24,14 @@ from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.plan_notes import iter_plan_notes
 from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.hazards import add_deploy_hazards, require_acceptance
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
 from manager.stacks.phases import divide_into_steps, simulate_steps
+from manager.stacks.same_node import check_same_node
 from manager.stacks.transitions import start_revision
 from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.query import View
@@ -44,7 +46,7 @@ from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS
+from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, VOLUME_HOMES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
 from skep.api.labels.table.rollouts import ROLLOUT_BAKE
@@ -250,6 +252,9 @@ def _simulate_deploy(
         applied_request = apply_spec(changeset, images.pin_request(request))
         images.record(changeset)
         warn_of_older_nodes(changeset, older_ids)
+        check_same_node(changeset, baseline)
+        if changeset.defaults.includes(VOLUME_HOMES):
+            changeset.plan_notes += iter_plan_notes(tx, stack, changeset.pruned_ids)
         changes = forecast_changes(changeset)
         add_deploy_hazards(changeset, request, baseline, backups)
         phases = divide_into_steps(changeset, applied_request, baseline)

@@ -43,6 +43,7 @@ from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_state import is_active
 from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, SAFE_UPDATES, VOLUME_HOMES
+from skep.api.labels.host_access import is_allowed_by, list_privileges
 from skep.api.types.claims import describe_outside_writer
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import UpdateState
@@ -91,8 +92,22 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
     for name, forecast in forecasts.items():
         for reason, count in forecast.Unplaced.items():
             tasks = "1 task" if count == 1 else f"{count} tasks"
-            changeset.errors.append(f"service {name}: {tasks} would find no node: {reason}")
+            hint = _suggest_privileges(tx, name)
+            changeset.errors.append(f"service {name}: {tasks} would find no node: {reason}{hint}")
     return forecasts
+
+
+def _suggest_privileges(tx: Transaction, service_name: str) -> str:
+    """Return the setting that allows a service's privileges, if some node lacks it."""
+    service = tx.services.find(name=service_name)
+    privileges = list_privileges(service.spec.Labels if service else {})
+    if not privileges or all(is_allowed_by(node.description, privileges) for node in tx.nodes):
+        return ""
+    names = ", ".join(f'"{privilege}"' for privilege in privileges)
+    return (
+        f'; its node needs `"allow-service-privileges": [{names}]` in daemon.json, and then SIGHUP '
+        "for the daemon"
+    )
 
 
 def _iter_outside_writer_errors(changeset: Changeset, placed: Sequence[Task]) -> Iterator[str]:

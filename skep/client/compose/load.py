@@ -31,6 +31,7 @@ from skep.client.compose.core.builds import (
     take_build_secrets,
     take_builds,
 )
+from skep.client.compose.core.docker_socket import place_socket_users
 from skep.client.compose.core.env_secrets import (
     SecretCommand,
     attach_env_secrets,
@@ -40,6 +41,7 @@ from skep.client.compose.core.interpolation import overlay
 from skep.client.compose.core.label_blocks import apply_label_blocks
 from skep.client.compose.core.merge import remove_duplicates
 from skep.client.compose.core.namespace import Namespace
+from skep.client.compose.core.plan_notes import add_files_note, add_service_notes
 from skep.client.compose.core.private_values import PrivateValues
 from skep.client.compose.core.report import (
     ComposeError,
@@ -304,6 +306,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         omits_value_files=settings.Defaults.includes(PRIVATE_BUILD_FILES),
     )
     if report.has_new_defaults:
+        add_files_note(namespace, scope.directory, request.files.text_paths)
         model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
         sources = {mount["source"] for mount in iterate_local_binds(model)}
         trees = {source: read_tree(source) for source in sources}
@@ -318,6 +321,9 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         )
     spec = convert_stack(namespace, inactive, contents)
     report.check()
+    if report.has_new_defaults:
+        spec = place_socket_users(spec, settings.Defaults, report)
+        add_service_notes(namespace, spec)
     try:
         msgspec.json.encode((spec, project_settings, report.notes))
     except UnicodeEncodeError:

@@ -126,7 +126,7 @@ class Project:
     def _include(
         self, include: Section, document: Section, scope: Scope, parents: Sequence[str]
     ) -> None:
-        """Add the objects of another project to a document."""
+        """Add the objects of another project to a document, whose own definitions override them."""
         paths, location = include["path"], include.location
         if not paths:
             raise ComposeError(location.describe("names no file"))
@@ -142,9 +142,12 @@ class Project:
         for kind in OBJECT_KINDS:
             for name, definition in included.get(kind, {}).items():
                 objects = document.setdefault(kind, Dictionary(location))
-                if objects.setdefault(name, definition) != definition:
-                    text = f"is also defined in the included {definition.location.file}"
-                    self._report.reject(objects[name].location, text)
+                if name in objects.replaced:  # by !reset or !override
+                    continue
+                own = objects.setdefault(name, definition)
+                if own != definition or own.replaced:
+                    self._report.spend(location, _count_values(definition))
+                    objects[name] = merge_as_compose(definition, own)
 
 
 def _check_chain(chain: Sequence[str], link: str, location: Location) -> None:

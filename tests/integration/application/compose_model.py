@@ -69,6 +69,11 @@ class ComposeModel:
                 mounts.append(Mount(path, posixpath.normpath(target), is_read_only))
         return list({mount.target: mount for mount in mounts}.values())
 
+    def list_sockets(self, name):
+        """Return the paths at which a service can list all containers of the project."""
+        mounts = [str(entry).split(":") for entry in self.services[name].get("volumes", [])]
+        return [parts[1] for parts in mounts if parts[0] == "/var/run/docker.sock"]
+
     def list_peers(self, name):
         """Return each name that a service can resolve, with the services that may answer."""
         peers, own = {}, self._list_networks(name)

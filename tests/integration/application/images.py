@@ -43,6 +43,12 @@ def push_databases(registry):
         registry.push(name, tag, image.layers, config=image.config, compress=False)
 
 
+@cache
+def make_curl_layer():
+    """Return a layer with curl, which unlike BusyBox can ask a unix socket."""
+    return _copy([Path(shutil.which("curl"))], [])
+
+
 def save_hub_images():
     """Return an archive of stand-ins for the images that examples/shop takes from Docker Hub."""
     return docker_archive(make_hub_images())

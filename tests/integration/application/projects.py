@@ -11,6 +11,7 @@ A project's file has the compose file, and after `---` these keys, all optional:
     warnings:  the words of each message that the deploys print
 """
 
+import json
 import os
 import re
 import shlex
@@ -29,6 +30,7 @@ from tests.support.waiting import TIMEOUT_SCALE, wait_until
 FOLDER = Path(__file__).parents[2] / "data/projects"
 TAGS = ("1", "2")
 _DOWNTIME = re.compile(r"Hazard \(downtime\): .* the old one stops first, .*\n  Remedy: .*\n")
+_NOTE = re.compile(r"^Note \(([-\w]+)\): (.*?): (.*)\n", re.MULTILINE)
 _USUAL_NAMES = ("docker-compose.yml", "compose.yml")
 
 
@@ -42,6 +44,7 @@ class Project:
         self.notes = yaml.safe_load(notes) or {}
         self.file_name = self.notes.get("name", _USUAL_NAMES[0])
         self.files, self.ends = self.notes.get("files", {}), self.notes.get("ends", {})
+        self.shown_notes = []
         self.data = {f"project/{path}": content for path, content in self.files.items()}
         for path, content in {**self.files, self.file_name: self.text}.items():
             (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
@@ -50,7 +53,7 @@ class Project:
 
     def check_plan(self):
         output = self._run_stack("plan", TAGS[0], exit_code=int(self.notes.get("refused", False)))
-        _check_messages(output, self.notes["plan"])
+        _check_messages(_NOTE.sub("", output), self.notes["plan"])
 
     def apply_remedy(self):
         for old, new in self.notes["remedy"].items():
@@ -61,6 +64,9 @@ class Project:
     def deploy(self, tag):
         """Deploy the images with this tag, and check that the project works."""
         messages = self._run_stack("deploy", tag)
+        assert set(_NOTE.findall(messages)) & set(self.shown_notes) == set()
+        self.shown_notes += _NOTE.findall(messages)
+        messages = _NOTE.sub("", messages)
         # Compose has these gaps too: it stops each container before it starts the next.
         messages = _DOWNTIME.sub("", messages) if tag != TAGS[0] else messages
         _check_messages(messages, self.notes.get("warnings", []))
@@ -82,6 +88,9 @@ class Project:
             self._check_files(container, model.list_mounts(name))
             _check_names(container, model.list_peers(name), containers)
             self._check_ports(container, model.list_ports(name))
+            self._check_settings(container, model.list_mounts(name))
+            for path in model.list_sockets(name):
+                _check_socket(container, path, containers)
 
     def remove(self):
         self.manager.docker("stack", "rm", self.name, check=False)
@@ -134,6 +143,28 @@ class Project:
         if commands:
             assert container.run(commands, user="root") == [""] * len(commands), container.service
 
+    def _has_note(self, kind, name, words):
+        return any(
+            shown_kind == kind and name in names.split(", ") and words in text
+            for shown_kind, names, text in self.shown_notes
+        )
+
+    def _check_settings(self, container, mounts):
+        """Open the project's files for writing, as a settings page does. A refusal needs a note."""
+        for mount in (mount for mount in mounts if not mount.is_read_only):
+            paths = [f"project/{p}" for p in self.files if _is_within(f"project/{p}", mount.source)]
+            targets = [shlex.quote(mount.target + p.removeprefix(mount.source)) for p in paths]
+            errors = container.run([f"printf '' >>{target}" for target in targets], user="root")
+            source = mount.source.replace("project", ".", 1)
+            assert not any(errors) or self._has_note("settings", source, "read-only"), errors
+
+    def _check_client_address(self, container, client, url):
+        """Ask a service for its client's address. A wrong one needs a note."""
+        answer = client.run("curl", "-fsm", "30", "--noproxy", "*", url)
+        [seen] = re.findall(r"\d+(?:\.\d+){3}", answer)
+        name = container.service.removeprefix(f"{self.name}_")
+        assert seen == client.address or self._has_note("address", name, "private"), (url, seen)
+
     def _check_files(self, container, mounts):
         expected = {
             mount.target + path.removeprefix(mount.source): content
@@ -159,6 +190,9 @@ class Project:
                     container.hostname,
                     url,
                 )
+                if not address:
+                    url = url.replace("/hostname", "/cgi-bin/client")
+                    self._check_client_address(container, client, url)
 
 
 class Container:
@@ -188,6 +222,15 @@ def _check_messages(output, expected):
     messages = re.findall(r"^\S.*(?:\n  Remedy.*)?", output, re.MULTILINE)
     assert [text for text in messages if not any(words in text for words in expected)] == [], output
     assert [words for words in expected if words not in output] == [], output
+
+
+def _check_socket(container, path, containers):
+    """List the containers as a proxy does, and expect all of the project."""
+    answer = container.execute(
+        ["curl", "-fs", "--unix-socket", path, "localhost/containers/json"], "root"
+    )
+    listed_ids = {entry["Id"] for entry in json.loads(answer)}
+    assert [name for name, other in containers.items() if other.id not in listed_ids] == []
 
 
 def _check_variables(container, expected):

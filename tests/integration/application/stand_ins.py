@@ -1,9 +1,10 @@
 """Images of busybox that stand for those of public projects, with the volumes that they declare."""
 
+from tests.integration.application.images import make_curl_layer
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 
 PORT = 8000
-"""Each stand-in serves its host name on this port, at /hostname."""
+"""Each stand-in serves its host name at /hostname, and its client's address at /cgi-bin/client."""
 
 VOLUMES = {
     "alertmanager": ["/alertmanager"],
@@ -23,6 +24,7 @@ _CONFIGS = {
     # As Ruby's image does, it starts a console, which ends without a terminal.
     "console": {"Entrypoint": None, "Cmd": ["sh"]},
 }
+_CLIENT_SCRIPT = b"#!/bin/sh\necho Content-Type: text/plain; echo; echo $REMOTE_ADDR\n"
 _PROGRAMS = {
     "serve": f"trap 'exit 0' TERM; httpd -f -p {PORT} -h /etc & wait $!",
     "healthy": f"wget -qO- http://127.0.0.1:{PORT}/hostname",
@@ -33,6 +35,7 @@ _PROGRAMS = {
 def push_stand_ins(registry, tag):
     """Push all images. Their variable RELEASE has the tag."""
     scripts = [ImageFile(f"bin/{n}", f"#!/bin/sh\n{s}\n".encode()) for n, s in _PROGRAMS.items()]
+    scripts.append(ImageFile("etc/cgi-bin/client", _CLIENT_SCRIPT))
     layers = [busybox_layer(), make_layer(scripts)]
     for name, volumes in VOLUMES.items():
         config = {
@@ -42,4 +45,5 @@ def push_stand_ins(registry, tag):
             "Volumes": {path: {} for path in volumes},
             **_CONFIGS.get(name, {}),
         }
-        registry.push(name, tag, layers, config=config, compress=False)
+        tools = [make_curl_layer()] if name == "app" else []
+        registry.push(name, tag, [*layers, *tools], config=config, compress=False)

@@ -36,6 +36,9 @@ from skep.client.compose.core.values import Section
 _EMPTY_TEMPLATE: Final = b'{{""}}'  # configs cannot be empty, so use a template that renders ""
 _FILE_NAME: Final = re.compile(
     r"\.env.*|.+\.(c[o]?nf|cfg|crt|env|ini|js|json|key|pem|py|sh|sql|toml|txt|xml|ya?ml)"
+    r"|.+\.(acl|cer|cert|csv|hcl|html|lua|php|properties|pub|rb|sqlite3?|template|tmpl|vcl)"
+    r"|(?!Profile)[A-Z][a-z]+file(\..+)?|\.?ht(access|passwd)|\.[a-z]{2,}rc"
+    r"|authorized_keys|crontab|known_hosts|sshd?_config"
 )
 _COPY_TO_NODES_HINT: Final = "copy it to the nodes, and write its absolute path there"
 
@@ -158,7 +161,8 @@ class BindConverter:
         self, name: str, mount: Section, path: str, *, is_missing: bool
     ) -> None:
         create_host_path = mount.get("bind", {}).get("create_host_path")
-        if is_missing and (not create_host_path or _FILE_NAME.fullmatch(posixpath.basename(path))):
+        is_file = any(_FILE_NAME.fullmatch(posixpath.basename(p)) for p in (path, mount["target"]))
+        if is_missing and (not create_host_path or is_file):
             effect = (
                 "nodes create a folder in its place"
                 if create_host_path
@@ -170,6 +174,9 @@ class BindConverter:
             )
         elif create_host_path and not mount.get("read_only"):
             self._data_directories.add(path)
+        elif not any(_contains(other, f"{path}/") for other in self._writable_paths):
+            text = "missing or empty here, so taken for a folder that nodes create"
+            self._add_note("folder", path, text, "add the files that tasks should read")
 
     def _try_reserve_embedding(self, path: str, tree: LocalTree) -> str:
         """Reserve room to embed the files; return the reason if that fails, or "" on success."""
@@ -218,6 +225,22 @@ class BindConverter:
         subject = f"service {self.namespace.qualify_service(name)}"
         self.namespace.report.add_hazard(kind, subject, mount.location, text, remedy)
 
+    def _add_note(self, kind: str, path: str, text: str, remedy: str) -> None:
+        self.namespace.report.add_note(kind, f"path {_format_path(path)}", text, remedy)
+
+    def _add_copy_note(self, mount: Section, path: str, tree: LocalTree) -> None:
+        """Say what becomes of writes to embedded files, by tasks or on the client."""
+        remedy = "`:ro` confirms that, and with `:rw` tasks write to the node's own files"
+        if "read_only" in mount:
+            text, remedy = "sent as a copy", "deploy again after each change"
+        elif tree.is_directory and mount["target"].endswith(".d"):
+            text = (
+                "taken for settings, and sent as a read-only copy whose new files end with a task"
+            )
+        else:
+            text = "taken for settings, and sent as a read-only copy"
+        self._add_note("settings", path, text, remedy)
+
     def _embed_files(
         self, service: Section, original: Section, mount: Section, path: str, tree: LocalTree
     ) -> list[Section]:
@@ -226,6 +249,7 @@ class BindConverter:
         nested_targets = [other for other in _list_targets(original) if _contains(target, other)]
         if not tree.is_directory and target in _list_file_targets(original):
             return []
+        self._add_copy_note(mount, path, tree)
 
         def is_shadowed(name: str) -> bool:
             return any(_contains(other, f"{_join(target, name)}/") for other in nested_targets)
@@ -258,6 +282,9 @@ class BindConverter:
         self, service: Section, mount: Section, path: str, target: str, file: LocalFile
     ) -> None:
         kind = "secrets" if is_secret(path, file) else "configs"
+        if kind == "secrets":
+            text = "taken for a secret, which keeps its value in a rollback"
+            self._add_note("secret", path, text, "declare it under `secrets` or `configs`")
         key = f"\0{path}"  # cannot collide with a key from a compose file
         self.contents[key] = file.data or _EMPTY_TEMPLATE
         self.namespace.model[kind][key] = Section(

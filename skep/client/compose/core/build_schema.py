@@ -33,12 +33,22 @@ def is_url(context: str) -> bool:
 
 
 def _read_context(value: Value) -> str:
-    return value.as_text() if is_url(value.as_text()) else r.read_path(value)
+    context = _expand_github(value.as_text())
+    return context if is_url(context) else r.read_path(value)
+
+
+def _expand_github(context: str) -> str:
+    """Turn `github.com/OWNER/NAME`, which Compose takes for a repository, into its URL."""
+    if not context.startswith("github.com/"):
+        return context
+    path, mark, fragment = context.partition("#")
+    return f"https://{path.rstrip('/').removesuffix('.git')}.git{mark}{fragment}"
 
 
 def _read_named_contexts(value: Value) -> Dictionary:
     contexts: Dictionary = r.assignments("")(value)
-    for name, text in contexts.items():
+    for name in contexts:
+        text = contexts[name] = _expand_github(contexts[name] or "")
         if not text or name in ("context", "dockerfile"):
             raise InvalidValue("must be NAME=PATH, and no name may be context or dockerfile")
         if text.startswith(("oci-layout://", "target:")):
@@ -59,7 +69,7 @@ def _read_args(value: Value) -> Dictionary:
 
 
 def _read_platform(value: Value) -> str:
-    if not _PLATFORM.fullmatch(platform := value.as_text().lower()):
+    if not _PLATFORM.fullmatch(platform := r.read_platform(value).lower()):
         raise InvalidValue("must be a platform such as linux/amd64 or linux/arm/v7")
     return platform
 

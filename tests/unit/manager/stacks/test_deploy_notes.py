@@ -38,3 +38,8 @@ def test_failed_deploy_repeats_its_new_notes(shop: Shop) -> None:
     shop.deploy(V1, Notes=[NOTE], ShowsNotes=True)
     state = shop.deploy(stack(service("web", BROKEN)), Notes=[NOTE, OTHER], ShowsNotes=True)
     assert (state, list_new(shop)) == (DeployState.ROLLED_BACK, [OTHER])
+
+
+def test_refusal_of_privileges_names_the_setting_of_nodes(shop: Shop) -> None:
+    (error,) = shop.plan(stack(service("web", labels={"skep.host.privileged": "true"}))).Errors
+    assert '`"allow-service-privileges": ["privileged"]` in daemon.json' in error

@@ -95,14 +95,6 @@ def test_invalid_file_is_refused(folder: Folder, text: str | bytes, expected: st
     assert folder.load_error(text).startswith(expected)
 
 
-def test_included_service_must_not_be_defined_again(folder: Folder) -> None:
-    folder.write("other.yaml", stack_file("user: other"))
-
-    assert folder.load_error(stack_file() + "include: [other.yaml]") == (
-        "compose.yaml:2: services.web: is also defined in the included other.yaml"
-    )
-
-
 def test_all_errors_are_listed_with_the_warnings_that_may_explain_them(folder: Folder) -> None:
     message = folder.load_error(stack_file("tty: $TTY\n    init: 2"))
 

@@ -1,0 +1,138 @@
+"""Build the plan's notes on the managers' guesses, and on what a cluster changes for a program.
+
+Each note asks the function that makes the decision, so that the two cannot disagree.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from functools import partial
+
+from manager.orchestrator.claims.core.consumers import build_consumer, needs_claim
+from manager.orchestrator.claims.core.mounts import DataKind, list_data_mounts
+from manager.orchestrator.core.overlap import (
+    explain_no_overlap,
+    find_shared_sources,
+    has_several_replicas,
+    holds_database,
+    is_exclusive,
+)
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.queries.stacks import list_services
+from skep.api.labels.stop_delay import get_stop_delay_ns
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.networks import INGRESS_POLICY, PUBLISH_ADDRESS
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
+from skep.api.labels.table.services import SHARED_FOLDERS, STOP_DELAY, VOLUME_USE
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.plan_notes import PlanNote
+from skep.api.types.services import ServiceSpec
+
+
+def iter_plan_notes(tx: Transaction, stack: str, pruned_ids: Collection[str]) -> Iterator[PlanNote]:
+    """Yield the notes of a stack whose volumes get homes. Call this after its writes."""
+    has_several_nodes = len(tx.unfiltered.nodes) > 1
+    for service in list_services(tx, stack):
+        if service.id in pruned_ids:
+            continue
+        yield from _iter_data_notes(tx, stack, service, has_several_nodes=has_several_nodes)
+        if service.job is None:
+            yield from _iter_update_notes(tx, service)
+            yield from _iter_port_notes(service.spec, has_several_nodes=has_several_nodes)
+
+
+def _iter_data_notes(
+    tx: Transaction, stack: str, service: Service, *, has_several_nodes: bool
+) -> Iterator[PlanNote]:
+    spec = service.spec
+    consumer = build_consumer(spec, stack, has_auto_claims=True)
+    for mount in list_data_mounts(spec, 1):
+        if consumer is None or not needs_claim(tx, consumer, mount):
+            continue
+        is_folder = mount.kind is DataKind.BIND
+        if holds_database(spec, mount) and not mount.is_shared:
+            label = SHARED_FOLDERS.name if is_folder else f"{VOLUME_USE}=shared"
+            yield PlanNote(
+                Kind="database",
+                Object=f"service {spec.Name}",
+                Message="taken for a database, which has one writer and stops for each update",
+                Remedy=f"if several tasks may write its files, use the label `{label}`",
+            )
+        if is_folder:
+            yield PlanNote(
+                Kind="folder",
+                Object=f"folder {mount.source}",
+                Message="kept on one node, where no backup covers it",
+                Remedy="a named volume can be backed up and moved",
+            )
+        elif has_several_nodes:
+            yield PlanNote(
+                Kind="home",
+                Object=f"service {spec.Name}",
+                Message="tasks stay on the node that has their volumes",
+                Remedy="write `x-skep: {volume: cache}` on a volume that each node may have anew",
+            )
+
+
+def _iter_update_notes(tx: Transaction, service: Service) -> Iterator[PlanNote]:
+    spec = service.spec
+    note = partial(PlanNote, Object=f"service {spec.Name}")
+    if not STOP_DELAY.is_set(spec.Labels) and get_stop_delay_ns(spec):
+        yield note(
+            Kind="update",
+            Message="old tasks keep running until Traefik can have noticed their end",
+            Remedy=f"the label `{STOP_DELAY}` sets that time",
+        )
+    written = [m for m in list_data_mounts(spec, 1) if m.is_written and not m.is_shared]
+    if has_several_replicas(spec) or explain_no_overlap(tx, service):
+        return
+    if any(is_exclusive(tx, service, mount) for mount in written):
+        return
+    stop_first = "`deploy: {update_config: {order: stop-first}}`"
+    if written and find_shared_sources(tx, service):
+        yield note(
+            Kind="worker",
+            Message="shares its data with a worker, so old and new tasks may write to it at once",
+            Remedy=f"`x-skep: {{volume: shared}}` on the volume confirms that, and {stop_first} "
+            "prevents it",
+        )
+    elif not (spec.UpdateConfig and spec.UpdateConfig.Order) and not ROLLOUT_STRATEGY.is_set(
+        spec.Labels
+    ):
+        yield note(
+            Kind="update",
+            Message="taken for a server whose new task may start beside the old one",
+            Remedy=f"{stop_first} prevents that, and `start-first` confirms it",
+        )
+
+
+def _iter_port_notes(spec: ServiceSpec, *, has_several_nodes: bool) -> Iterator[PlanNote]:
+    note = partial(PlanNote, Object=f"service {spec.Name}")
+    ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
+    container = spec.TaskTemplate.ContainerSpec
+    has_check = container and container.Healthcheck and container.Healthcheck.Test
+    if (ports or HTTP_TARGET_PORT.is_set(spec.Labels)) and not has_check:
+        yield note(
+            Kind="health",
+            Message="no `healthcheck`, so a deploy judges only the ports, unless the image has one",
+            Remedy="`skep init` proposes a check",
+        )
+    is_guessed = has_several_nodes and not INGRESS_POLICY.is_set(spec.Labels)
+    if is_guessed and any(_hides_clients(spec, port) for port in ports):
+        yield note(
+            Kind="address",
+            Message="a client that enters at another node appears under a private address",
+            Remedy="`x-skep: {ingress.policy: local}` serves only at the tasks' nodes, and "
+            "`cluster` confirms it",
+        )
+
+
+def _hides_clients(spec: ServiceSpec, port: PortConfig) -> bool:
+    """Return whether a port's tasks may not learn the addresses of clients on other machines."""
+    loopback = f"127.0.0.1:{port.PublishedPort or port.TargetPort}/"
+    return (
+        port.PublishMode != "host"
+        and port.TargetPort != HTTP_TARGET_PORT.find(spec.Labels)  # the gateway sends a header
+        and loopback not in spec.Labels.get(PUBLISH_ADDRESS.name, "")
+    )

@@ -1,0 +1,36 @@
+"""Which notes a plan prints, and how."""
+
+import json
+
+import pytest
+
+from skep.client.main import main
+from tests.unit.skep.client.commands.stacks.test_deploy import daemon
+
+__all__ = ["daemon"]
+
+COMMAND = ["stack", "plan", "--resolve-image=never", "shop"]
+PLAN = {"Stack": "shop", "ID": "1", "Changes": [], "Warnings": [], "Errors": []}
+NOTES = [
+    {"Kind": "job", "Object": f"service shop_{name}", "Message": "m", "Remedy": "r", "IsNew": new}
+    for name, new in (("a", True), ("b", False), ("c", True))
+]
+
+
+@pytest.mark.parametrize(
+    ("flags", "names"), [([], "a, c"), (["--all-notes"], "a, b, c"), (["-q"], "")]
+)
+def test_equal_notes_share_a_line(daemon, capsys, flags, names):
+    daemon.responses["/stacks/shop/plan"] = PLAN | {"Notes": NOTES}
+
+    assert main([*COMMAND, *flags]) == 0
+    assert capsys.readouterr().err == (names and f"Note (job): {names}: m; r\n")
+
+
+def test_unchanged_stack_under_an_older_leader_has_its_notes_only_in_json(daemon, capsys):
+    daemon.responses["/stacks/shop/plan"] = PLAN
+
+    assert main([*COMMAND, "--format=json"]) == 0
+
+    output = capsys.readouterr()
+    assert (json.loads(output.out)["Notes"][0]["Kind"], output.err) == ("files", "")
