@@ -6,13 +6,13 @@ It is `skep stack rollback`, except in the states in which that would undo the w
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from skep.api.behavior_changes.v0_4 import SECOND_ROLLBACK
 from skep.api.behavior_changes.v0_5 import HURRIED_ROLLBACKS
 from skep.api.errors import Conflict
-from skep.api.types.contents import VersionUse
+from skep.api.types.contents import RotationState, RotationStatus, VersionUse
 from skep.api.types.rollouts import RolloutStatus
 from skep.api.types.stacks import ROLLBACK_SUMMARY, DeployState, StackHistoryEntry, StackStatus
 from skep.client.command import Command
@@ -28,6 +28,8 @@ from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_warning
 from skep.client.waiting import wait
 
+_UNDONE_STATES = (RotationState.ROLLING_BACK, RotationState.ROLLED_BACK)
+
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
     add_project_flags(parser)
@@ -37,17 +39,19 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 def _roll_back(args: argparse.Namespace) -> int | None:
     with open_stack(args, "Outside a stack, run `skep service rollback`.") as stack:
         api, revision = connect(args), stack.Revision
-        if args.to is not None:
-            return deploy.ROLLBACK.run(args)
         if revision is not None and not revision.State.is_final:
             can_hurry = args.now and stack.Defaults.includes(HURRIED_ROLLBACKS)
             is_hurried = can_hurry and revision.State is DeployState.DEPLOYING and not args.dry_run
-            if _is_rollback(revision) and not is_hurried:
+            if _is_rollback(revision) and args.to is None and not is_hurried:
                 return _join_rollback(api, args, stack, revision)
-        elif rollouts := fetch_rollouts(api, stack):
-            return _abort_rollouts(api, args, rollouts)
-        elif revision is not None:
-            _check_last_result(stack, revision)
+            return deploy.ROLLBACK.run(args)
+        if args.to is None:
+            if rollouts := fetch_rollouts(api, stack):
+                return _abort_rollouts(api, args, rollouts)
+            if revision is not None:
+                _check_last_result(stack, revision)
+        if args.restore_secrets is None:
+            _reject_failed_rotations(api, stack)
         return deploy.ROLLBACK.run(args)
 
 
@@ -86,12 +90,27 @@ def _check_last_result(stack: StackStatus, revision: StackHistoryEntry) -> None:
         )
 
 
+def _reject_failed_rotations(api: ApiClient, stack: StackStatus) -> None:
+    """Refuse to give a service, without a canary, a secret's version that it has gone back from."""
+    services = {service.Name for service in stack.Services}
+    for name in _list_rotated(api, "secret", services, "service"):
+        rotation = fetch_if_allowed(api, api_path("secrets", name, "rotation"), RotationStatus)
+        for service in rotation.Services if rotation else ():
+            if service.Service in services and service.State in _UNDONE_STATES:
+                raise Conflict(
+                    f"{service.Service} has gone back from the newest version of the secret {name}, "
+                    "and a rollback of the code may give it that version again\n"
+                    f"First undo the rotation with `skep secret rollback {name}`, or add "
+                    "--keep-secrets if that version works."
+                )
+
+
 def _abort_rollouts(
     api: ApiClient, args: argparse.Namespace, rollouts: Sequence[RolloutStatus]
 ) -> ExitCode:
     """Abort the rollouts that a rotation or an update of a service has started."""
     names = [rollout.Service for rollout in rollouts]
-    rotated = {kind: _list_rotated(api, kind, names) for kind in ("secret", "config")}
+    rotated = {kind: _list_rotated(api, kind, names, "stable") for kind in ("secret", "config")}
     if rotated["secret"] and args.restore_secrets is False:
         raise Conflict(
             f"the newest change is the rotation of {', '.join(rotated['secret'])}, which "
@@ -115,11 +134,11 @@ def _abort_rollouts(
     return wait(args, partial(_poll_aborts, api, names), on_timeout="the rollback continues")
 
 
-def _list_rotated(api: ApiClient, kind: str, services: Sequence[str]) -> list[str]:
-    """Return the secrets or configs of which the services' old tasks have an older version."""
+def _list_rotated(api: ApiClient, kind: str, services: Collection[str], use: str) -> list[str]:
+    """Return the secrets or configs of which the services have an older version in this use."""
     uses = fetch_if_allowed(api, f"/cluster/{kind}s/usage", list[VersionUse]) or ()
     return sorted(
-        {u.Name for u in uses if u.Service in services and u.Use == "stable" and not u.IsCurrent}
+        {u.Name for u in uses if u.Service in services and u.Use == use and not u.IsCurrent}
     )
 
 

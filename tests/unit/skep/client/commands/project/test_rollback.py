@@ -113,3 +113,14 @@ def test_rollback_during_a_rotations_canary_keeps_the_code(project: Project, sho
     assert "`skep secret rollback shop_key`" in output
     project.skep("secret rollback shop_key")
     assert get_keys(shop, "worker") == [b"first"]
+
+
+def test_second_rollback_does_not_spread_an_aborted_rotation(project: Project, shop: Shop) -> None:
+    project.rotate()
+    project.skep("rollback")
+
+    assert "`skep secret rollback shop_key`" in project.skep("rollback", 1)
+    project.skep("secret rollback shop_key")
+    project.skep("rollback")
+
+    assert (project.images, get_keys(shop, "web")) == ({"v1"}, [b"first"])
