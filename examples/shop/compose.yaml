@@ -1,4 +1,5 @@
-# A shop with a web server, a worker, a migration, PostgreSQL and Redis. See ../../README.md.
+# A shop with a web server, a worker, a migration, PostgreSQL and Redis.
+# Create the secrets' files as ../../README.md shows, and run `skep deploy` in this folder.
 name: shop
 x-shop: &shop
   build: .

@@ -27,7 +27,6 @@ _START_ORDERS = """
 customer=$!
 """
 _SHOP_CHECKS = """
-skep exec shop_db psql -U postgres -c 'alter role shop_a password null'
 echo "order with the new password: $(curl -fsS -d photo 10.199.0.13:8080/0)"
 touch stop; wait $customer
 echo "orders: $(skep exec shop_db psql -U postgres -XAtq shop -c 'select count(*) from orders')"

@@ -14,6 +14,7 @@ import sys
 import termios
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -160,6 +161,28 @@ def test_exec_on_another_node_follows_the_terminals_size(manager: Host) -> None:
 
         assert terminal.process.wait(60) == 9
         assert termios.tcgetattr(terminal.descriptor)[3] & termios.ECHO
+
+
+def test_daily_verbs_take_the_files_service_names(
+    manager: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "compose.yaml").write_text(f"name: shop{STACK}")  # without the secret's file
+    monkeypatch.chdir(tmp_path)
+
+    assert run(manager, "exec", "db.1", "touch", "/data/row") == (0, b"", b"")
+    assert run(manager, "run", "db", "sh", "-c", "ls /data; exit 7")[:2] == (7, b"row\n")
+    assert run(manager, "logs", "--tail=1", "--format={{.Service}}", "web")[:2] == (
+        0,
+        b"shop_web\n",
+    )
+    with open_terminal(manager, "logs", "-f", "--tail=1", "web") as terminal:
+        terminal.read_until(" | ")
+        assert run(manager, "exec", "web", "sh", "-c", "echo later >/proc/1/fd/1")[0] == 0
+        terminal.read_until("later")
+        assert terminal.output.count(" | ") == 2
+    with open_terminal(manager, "status") as terminal:
+        terminal.read_until("Nodes: 3.")
+        assert terminal.output.startswith("Revision 1 of stack shop is deployed.")
 
 
 def test_manual_scales_a_service_and_removes_its_stack(manager: Host, swarm: Cluster) -> None:

@@ -138,7 +138,7 @@ def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower:
     assert "Revision 3 of stack blog is paused" in output
     assert list_images(follower) == ["blog:3"] * 3
 
-    output = shell.run(follower, example("roll-back.md", "history"))
+    output = shell.run(follower, example("roll-back.md", "history", {"--to": "--stack blog --to"}))
     assert output.endswith("Revision 4 of stack blog is deployed.\n")
     assert list_images(follower) == ["blog:1"] * 3
 

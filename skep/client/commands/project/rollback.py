@@ -98,7 +98,7 @@ def _reject_failed_rotations(api: ApiClient, stack: StackStatus) -> None:
         for service in rotation.Services if rotation else ():
             if service.Service in services and service.State in _UNDONE_STATES:
                 raise Conflict(
-                    f"{service.Service} has gone back from the newest version of the secret {name}, "
+                    f"{service.Service} has gone back from the newest version of secret {name}, "
                     "and a rollback of the code may give it that version again\n"
                     f"First undo the rotation with `skep secret rollback {name}`, or add "
                     "--keep-secrets if that version works."
