@@ -29,11 +29,13 @@ from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.task_restart import StopContainer
 from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.errors import NotFound, SkepError
+from skep.api.image_mounts import iter_mounted_images
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.limited_socket import parse_socket
 from skep.api.labels.secret_variables import find_sources, list_sources
 from skep.api.labels.table.privileges import SOCKET_ROLE
 from skep.api.labels.table.services import MAY_EXIT, STOP_DELAY, VOLUME_CLAIM
+from skep.api.references import parse_normalized
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.cluster_networks import PublishMode
@@ -143,6 +145,7 @@ class TaskController:
             container.confinement,
             partial(self._env.credentials.set_notice, self._task.ID, "task.pull_hangs"),
         )
+        await self._fetch_mounted_images(container)
         container = with_image_volumes(self._env.executor, self._task, container)
         container = with_staged_image_volumes(self._env.executor, self._task, container)
         await check_claimed_volumes(self._env.executor, self._task, container)
@@ -154,6 +157,18 @@ class TaskController:
         mounts = [*await self._write_files(files), *token_mounts, *await self._open_socket()]
         async with self._env.pin_networks(self._task):
             await self._env.executor.create(container, mounts, *self._locate_secrets(files))
+
+    async def _fetch_mounted_images(self, container: TaskContainer) -> None:
+        for image in iter_mounted_images(self._task.Spec):
+            # The credentials belong to the registry of the task's own image.
+            registry = parse_normalized(container.request.Image).domain
+            await self._env.executor.ensure_image(
+                image,
+                self._task.RegistryAuth if parse_normalized(image).domain == registry else "",
+                container.owner,
+                container.confinement,
+                partial(self._env.credentials.set_notice, self._task.ID, "task.pull_hangs"),
+            )
 
     async def start(self) -> None:
         """Start the container, and wait until it is healthy or has exited with code 0.

@@ -360,7 +360,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceUpdateResponse": classify(Warnings=MESSAGE),
     },
     "skep.api.types.stack_builds": {
-        "DeployedBuild": classify("Digest Label"),
+        "DeployedBuild": classify("Digest Label Records"),
         "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed"),
     },
     "skep.api.types.stacks": {

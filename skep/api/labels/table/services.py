@@ -396,7 +396,7 @@ BUILT_DATABASE: Final = Label(
 )
 BUILT_FILES: Final = Label(
     name="skep.built-files",
-    type=text("pairs of a path and a digest"),
+    type=text("a list of paths and digests"),
     topic=BUILD_RECORDS,
     since="0.5.0",
     access=Access.USER,
