@@ -124,7 +124,8 @@ def suggest_daily_verbs(
     @cache
     def get_scope() -> HintScope:
         # A variable may have been set for this command alone, so a hint must not rely on it.
-        projects = (find_optional_project(argparse.Namespace(), env) for env in (os.environ, {}))
+        shells: list[Mapping[str, str]] = [os.environ, {}]
+        projects = (find_optional_project(argparse.Namespace(), shell) for shell in shells)
         return HintScope(stack, all(p is not None and p.stack == stack for p in projects), services)
 
     return translate_hints(lambda command: to_daily_verb(command, get_scope()))

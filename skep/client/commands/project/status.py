@@ -16,7 +16,11 @@ from skep.client.commands.project.lookup import (
 )
 from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.stacks import show
-from skep.client.connection.api_client import limit_request_timeout, share_connection
+from skep.client.connection.api_client import (
+    DEFAULT_TIMEOUT_S,
+    limit_request_timeout,
+    share_connection,
+)
 from skep.client.output.terminal import is_terminal, print_lines, print_warning
 
 # The cluster's status explains a manager that does not answer, so the stack must not delay it.
@@ -59,9 +63,14 @@ def _show_status(args: argparse.Namespace) -> int | None:
 
 def _fetch_project_stack(args: argparse.Namespace) -> StackStatus | None:
     if project := find_optional_project(args):
-        with suppress(SkepError), limit_request_timeout(_STACK_TIMEOUT_S):
+        api = share_connection(args)
+        may_prompt = api.endpoint.scheme == "ssh"
+        with (
+            suppress(SkepError),
+            limit_request_timeout(DEFAULT_TIMEOUT_S if may_prompt else _STACK_TIMEOUT_S),
+        ):
             try:
-                return fetch_stack(share_connection(args), project)
+                return fetch_stack(api, project)
             except NotFound as error:
                 print_warning(error.message)
     return None

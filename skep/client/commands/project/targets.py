@@ -39,7 +39,8 @@ def resolve_target(
     has_prefix = may_be_container and target.startswith(SERVICE_PREFIXES)
     name = target.partition("/")[2] if has_prefix else target
     project = find_optional_project(args)
-    stack = project and _select_stack(api, project, name, may_be_container and not has_prefix)
+    tries_container = may_be_container and not has_prefix
+    stack = None if project is None else _select_stack(api, project, name, tries_container)
     if stack is None:
         yield target
         return
