@@ -53,6 +53,7 @@ from manager.secrets.core.revocations import (
     reject_revoked_variables,
 )
 from manager.services.core.backup_admission import review_service_backups
+from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
 from manager.services.core.spec_diff import is_same_release
 from manager.services.preauthorization import admit_image, authorize_redacted_update
@@ -70,7 +71,7 @@ from manager.state.core.tables import SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from manager.state.queries.compatibility import get_level
+from manager.state.queries.compatibility import get_level, is_change_disabled
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.secret_versions import describe_older_versions
@@ -81,6 +82,7 @@ from manager.trust.admission import ImageChange
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
+from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS
 from skep.api.cluster_errors import (
     ModeChange,
     NoPreviousSpec,
@@ -131,6 +133,8 @@ async def update_service(
     matches = env.store.view().services.lookup(ref)
     stored = _list_stored_specs(matches)
     spec = normalize_labels(spec, stored)
+    if stored and not is_change_disabled(env.store.view(), SCHEDULED_ATTEMPTS):
+        spec = limit_scheduled_attempts(spec, stored[0])
     warnings = check_service_spec(
         spec, stored, env.store.view().nodes, level=get_level(env.store.view())
     )

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from manager.services.core.backup_settings import BackupSettings
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.ended_backups import iter_backup_hazards
+from manager.stacks.core.first_starts import iter_first_start_hazards
 from manager.stacks.core.hazards.addresses import Specs, iter_host_hazards, iter_public_hazards
 from manager.stacks.core.hazards.checkout import find_checkout_hazard
 from manager.stacks.core.hazards.databases import iter_database_hazards
@@ -37,6 +38,7 @@ def add_deploy_hazards(
 ) -> None:
     """Compare the written stack with its baseline, and with its earlier backup settings."""
     tx = changeset.tx
+    changeset.hazards += iter_first_start_hazards(tx, changeset.stack)
     if not baseline.services:
         check_renamed_project(changeset, request.Spec.Services)
     if changeset.errors or not changeset.changes:  # a refused service would look like a removed one

@@ -30,6 +30,7 @@ from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
+from manager.state.queries.releases import record_release
 from manager.state.queries.secret_versions import T, get_current_since_ns, get_original_name
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
@@ -109,6 +110,7 @@ def write_step(
     revision = replace(revision, step=DeployStep(step.phase, step.services, backups=step.backups))
     if changeset.errors:
         return revision, changeset.errors
+    record_release(tx, revision.number, changeset.watched)
     revision = _with_changes(revision, changeset, before)
     keeps_secrets = step.writes.RestoreSecrets is False
     return with_deployed_secrets(tx, revision) if keeps_secrets else revision, []

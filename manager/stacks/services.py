@@ -15,6 +15,7 @@ from manager.rollouts.core.history import get_strategy_name
 from manager.secrets.core.revocations import (
     reject_revoked_variables,
 )
+from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
 from manager.services.core.spec_diff import diff_specs, keep_equivalent_template
 from manager.services.create import add_service
@@ -34,6 +35,7 @@ from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
+from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
@@ -58,6 +60,8 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         spec = keep_unset_order(spec, saved.spec)
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
     spec = normalize_labels(spec, stored)
+    if changeset.defaults.includes(SCHEDULED_ATTEMPTS):
+        spec = limit_scheduled_attempts(spec)
     changeset.warn(
         "service", spec.Name, check_service_spec(spec, stored, tx.nodes, level=get_level(tx))
     )

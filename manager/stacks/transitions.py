@@ -17,6 +17,7 @@ from manager.services.remove import delete_service
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.failed_tasks import is_failure
+from manager.stacks.core.first_starts import list_interruptions, list_spared_services
 from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
 from manager.stacks.core.hotfix import list_written_services, mark_superseded, take_over
 from manager.stacks.core.machine import advance, fail, without_next_steps
@@ -32,6 +33,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.releases import record_release
 from manager.state.queries.secret_versions import get_original_name, is_older_version
 from manager.state.queries.stacks import (
     find_latest,
@@ -95,7 +97,9 @@ def start_revision(
         next_steps=changeset.steps,
     )
     revision = with_release_checks(tx, revision, replaced)
-    return add_revision(tx, take_over(tx, replaced, revision) if replaced else revision)
+    revision = add_revision(tx, take_over(tx, replaced, revision) if replaced else revision)
+    record_release(tx, revision.number, changeset.watched)
+    return revision
 
 
 def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
@@ -105,6 +109,8 @@ def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] |
     """
     revision = find_latest(tx, stack)
     if revision is not None and not revision.state.is_final:
+        if revision.state is DeployState.ROLLING_BACK:
+            _remove_new_services(tx, revision)
         advanced, _ = advance(revision, assess_deploy(tx, revision, tx.now_ns), tx.now_ns)
         if is_failure(revision, advanced):
             if failed_tasks is None:
@@ -136,10 +142,12 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
         return
     is_deployed = revision.state is DeployState.DEPLOYED
     obsolete_ids = revision.pruned_ids if is_deployed else revision.created_ids
-    if in_use := _remove_objects(tx, revision, obsolete_ids):
-        note = f"not removed, because they are in use: {', '.join(in_use)}"
+    in_use = _remove_objects(tx, revision, obsolete_ids)
+    notes = [f"not removed, because they are in use: {', '.join(in_use)}"] if in_use else []
+    notes += list_interruptions(tx, revision)
+    if notes:
         tx.stack_revisions.update(
-            replace(stored, reason="; ".join(filter(None, (stored.reason, note))))
+            replace(stored, reason="; ".join(filter(None, (stored.reason, *notes))))
         )
 
 
@@ -154,7 +162,7 @@ def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
 
 def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
     """Undo a deploy, best-effort. New services are removed first, to free ports and host names."""
-    _remove_services(tx, revision, revision.created_ids)
+    _remove_new_services(tx, revision)
     changeset = Changeset(
         tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_authorize_writes, tx, revision)
     )
@@ -218,6 +226,11 @@ def _authorize_writes(tx: Transaction, revision: StackRevision, *, is_undo: bool
     """Authorize the current savepoint's writes, as ownership may have changed since the request."""
     if revision.entitlements is not None:
         changes.admit_deploy_step(tx, revision, is_undo=is_undo)
+
+
+def _remove_new_services(tx: Transaction, revision: StackRevision) -> None:
+    spared_ids = {service.id for service in list_spared_services(tx, revision, tx.now_ns)}
+    _remove_services(tx, revision, [id_ for id_ in revision.created_ids if id_ not in spared_ids])
 
 
 def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> None:

@@ -90,6 +90,7 @@ class Agent:
         self.disk = Disk()
         self.planned_exits: dict[str, tuple[float, TaskState]] = {}
         self.exit_errors: dict[str, str] = {}
+        self.start_times_s: dict[str, float] = {}
         self._crashes = crashes
         self._assigned: dict[AssignmentKey, AssignedObject] = {}
         self._unreported: dict[str, None] = {}
@@ -212,7 +213,8 @@ class Agent:
             self._enter(task.ID, S.READY)
         elif state < S.STARTING:
             self.containers[task.ID].files = self._read_files(task)
-            self._enter(task.ID, S.STARTING, then=(_START_S, S.RUNNING))
+            start_s = self.start_times_s.get(task.Spec.ContainerSpec.Image, _START_S)
+            self._enter(task.ID, S.STARTING, then=(start_s, S.RUNNING))
         elif task.ReloadNumber:
             self._reload(task)
 

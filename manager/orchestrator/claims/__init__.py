@@ -8,6 +8,7 @@
     core/admission.py    rejects or warns about unsafe specs, such as a second database replica
     core/writers.py      declares the guards of a task's data, and foresees the node's refusal
     core/findings.py     reports second writers that already run
+    core/first_starts.py records whether a new database has completed its initialization
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
     scheduler_hooks.py   plugs placement.py and binding.py into the scheduler

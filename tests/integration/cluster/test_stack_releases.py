@@ -108,7 +108,7 @@ def test_worker_that_leaks_after_the_promotion_rolls_the_stack_back(manager: Hos
     deploy, wait = example("stacks.md", "stable", LOCAL).splitlines()
 
     assert "It is watched until" in shell.run(manager, deploy)
-    assert "(watched until " in shell.run(manager, "skep stack history shop")
+    assert "(watched until " in shell.run(manager, "skep stack history --wide shop")
     shell.run(manager, "skep exec shop_worker touch /leak || true")
     output = shell.run(manager, wait, exit_code=1)
 

@@ -61,6 +61,12 @@ export function StackRevisions({ stack }: { stack: string }) {
                 },
                 { title: "Created", cell: (row) => <RelativeTime time={row.CreatedAt} /> },
                 { title: "Author", cell: (row) => row.Author },
+                revisions.some((row) => row.Commit) && {
+                  title: "Commit",
+                  cell: ({ Commit }) => (
+                    <code>{Commit.replace(/^([0-9a-f]{7})[0-9a-f]{33,57}\b/, "$1")}</code>
+                  ),
+                },
                 {
                   title: "Summary",
                   kind: "text",
