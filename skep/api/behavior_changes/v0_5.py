@@ -301,6 +301,11 @@ FIRST_PROBES: Final = _corrected(
     "runs after at most five seconds",
     "runs after `interval`, as under Compose",
 )
+NEW_DATABASES: Final = _corrected(
+    "a stack's database that is initializing a new volume",
+    "may count as ready, and a rollback removes it at once",
+    "is ready once it listens; a rollback waits up to two minutes, and names an interruption",
+)
 STACK_REVISION_NUMBERS: Final = _stack_default(
     "the text about a stack's canary or history",
     "has the service's revision numbers, and every column",
