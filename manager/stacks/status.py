@@ -169,6 +169,7 @@ def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
         Errors=revision.errors,
         Message=revision.message,
         Commit=revision.commit,
+        Defaults=revision.defaults,
         Images={
             name: container.Image
             for name, saved in revision.snapshot.services.items()

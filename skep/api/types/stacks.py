@@ -383,6 +383,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Images: dict[str, str] = field(default_factory=dict)
     Phase: DeployPhase | None = None
     Watch: WatchStatus | None = None
+    Defaults: StackDefaults | None = None
 
 
 class FailedTask(Struct, frozen=True, kw_only=True):

@@ -6,6 +6,8 @@ import argparse
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
+from skep.api.types.releases import build_release
 from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus, WatchState
 from skep.client.command import Command, UsageError
 from skep.client.commands.stacks.format import format_result, format_service_state
@@ -53,6 +55,13 @@ def _format_revision(revision: StackHistoryEntry) -> Sequence[str]:
     )
 
 
+def _format_short_row(revision: StackHistoryEntry) -> Sequence[str]:
+    """Return a row that fits a terminal. Without a message, it has the start of the description."""
+    text = revision.Message or revision.Reason or revision.Summary
+    release = build_release(revision.Number, revision.Commit, text)
+    return *_format_revision(revision)[:-1], release.Commit or "-", release.Message
+
+
 def _describe_revision(revision: StackHistoryEntry) -> str:
     watch = revision.Watch
     if revision.Reason or watch is None:
@@ -67,7 +76,7 @@ def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--wide",
         action="store_true",
-        help="add commits, images and messages (default on a terminal, or if there is a note)",
+        help="add each revision's images, and its changes or the cause of its failure",
     )
     add_format_flags(parser, quiet_help="print only revision numbers")
 
@@ -76,7 +85,10 @@ def _show_history(args: argparse.Namespace) -> None:
     path = api_path("stacks", args.stack, "revisions")
     revisions = connect(args).get(path, list[StackHistoryEntry])
     headings = ("REVISION", "STATE", "CREATED", "BY", "DESCRIPTION")
-    if args.wide or is_terminal() or any(r.Message or r.Commit for r in revisions):
+    defaults = revisions[0].Defaults if revisions else None
+    if not args.wide and defaults is not None and defaults.includes(STACK_REVISION_NUMBERS):
+        print_listing(args, revisions, (*headings[:-1], "COMMIT", "MESSAGE"), _format_short_row)
+    elif args.wide or is_terminal() or any(r.Message or r.Commit for r in revisions):
         print_listing(
             args,
             revisions,

@@ -46,6 +46,20 @@ def test_notes_add_columns_and_stay_text(capsys: pytest.CaptureFixture[str]) -> 
     ]
 
 
+def test_history_of_newer_defaults_fits_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
+    revisions = [
+        revision(2, Reason="x" * 300, Defaults="0.5.0"),
+        revision(1, "web:1", Commit=COMMIT, Message="Fix it\nfor good"),
+    ]
+
+    assert [row[4:] for row in show_history(capsys, revisions)] == [
+        ["COMMIT", "MESSAGE"],
+        ["-", "x" * 47 + "..."],
+        ["0123456", "Fix it"],
+    ]
+    assert show_history(capsys, revisions, "--wide")[1][4] == "x" * 300
+
+
 def test_tag_that_has_moved_shows_its_digests(capsys: pytest.CaptureFixture[str]) -> None:
     revisions = [revision(n, f"web:latest@sha256:{str(n) * 64}") for n in (2, 1)]
 
