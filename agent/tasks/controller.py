@@ -25,6 +25,7 @@ from agent.tasks.claimed_volumes import (
     with_image_volumes,
     with_staged_image_volumes,
 )
+from agent.tasks.first_starts import mark_first_start
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.task_restart import StopContainer
 from skep.api.anonymous_volumes import is_anonymous_volume_name
@@ -148,6 +149,7 @@ class TaskController:
         await self._fetch_mounted_images(container)
         container = with_image_volumes(self._env.executor, self._task, container)
         container = with_staged_image_volumes(self._env.executor, self._task, container)
+        container = mark_first_start(self._task, container)
         await check_claimed_volumes(self._env.executor, self._task, container)
         if self._volumes is not None:
             container = await self._volumes.acquire(self._task, container)

@@ -21,6 +21,7 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_rejection
 from manager.stacks.core.admission import check_deadline, check_stack_spec
+from manager.stacks.core.first_starts import forget_interruptions
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
@@ -221,6 +222,7 @@ async def deploy_stack(
                 f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
             )
         require_acceptance(changeset, plan.Hazards, request.Accept)
+        forget_interruptions(tx, stack, plan.Hazards)
         response = commit_changes(
             changeset, baseline, _summarize(changeset.changes), request.Deadline
         )

@@ -30,6 +30,7 @@ from manager.rollouts.core.waits import describe_with_wait
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.backups import iter_backup_progress
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavailable
+from manager.stacks.core.first_starts import list_spared_services
 from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls
@@ -43,7 +44,9 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout, is_halted
+from manager.state.queries.stacks import has_stack_default
 from manager.state.queries.targets import is_target
+from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
@@ -81,7 +84,7 @@ def assess_deploy(
     """Return the progress of each service that a deploy, or its rollback, waits for."""
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
-        return [*services, *_iter_stopping_services(view, revision)]
+        return [*services, *_iter_stopping_services(view, revision, now_ns)]
     if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
         services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
     services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
@@ -216,10 +219,11 @@ def _assess_service(
     if rollout is not None:
         progress = replace(progress, progress_ns=rollout.since_ns)
     if rollout is not None and not rollout.is_finished:
-        # Label this as the service's revision, since the output also shows the stack's revision.
-        revision_text = f"on revision {rollout.canary}"
         message = describe_with_wait(view, service, rollout)
-        message = message.replace(revision_text, f"{revision_text} of the service", 1)
+        if not has_stack_default(view, service.spec, STACK_REVISION_NUMBERS):
+            # Label this as the service's revision, since the output also shows the stack's.
+            revision_text = f"on revision {rollout.canary}"
+            message = message.replace(revision_text, f"{revision_text} of the service", 1)
         return replace(progress, state=_get_rollout_state(rollout), message=message)
     return _assess_tasks(view, revision, service, progress, now_ns)
 
@@ -465,9 +469,18 @@ def _has_stopping_tasks(view: View | Transaction, service: Service) -> bool:
 
 
 def _iter_stopping_services(
-    view: View | Transaction, revision: StackRevision
+    view: View | Transaction, revision: StackRevision, now_ns: int
 ) -> Iterator[ServiceProgress]:
-    """Yield the services that a rollback has removed but whose tasks are still running."""
+    """Yield the services that a rollback removes, while their tasks are still running."""
+    for service in list_spared_services(view, revision, now_ns):
+        message = "is removed once its new database is initialized"
+        yield ServiceProgress(
+            service.id,
+            service.spec.Name,
+            ServiceState.STOPPING,
+            message,
+            wake_ns=now_ns + SECOND_NS,
+        )
     for service in filter(None, map(view.services.get, revision.created_ids)):
         if _has_stopping_tasks(view, service):
             yield ServiceProgress(service.id, service.spec.Name, ServiceState.STOPPING)

@@ -45,6 +45,7 @@ from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.monitoring.overview.core.silence import SilentNodes
 from manager.monitoring.overview.core.tasks import check_tasks
 from manager.orchestrator.claims.core.findings import check_writers
+from manager.orchestrator.claims.core.first_starts import check_first_starts
 from manager.orchestrator.claims.core.split_stacks import check_split_stacks
 from manager.orchestrator.data_loss.core.hazards import check_stranded_data
 from manager.overload.core.lag import check_evictions, check_overload
@@ -117,6 +118,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "local images", partial(check_local_images, view, now_ns)
     yield "volumes", partial(check_stranded_data, view)
     yield "volumes", partial(check_writers, view)
+    yield "volumes", partial(check_first_starts, view)
     yield "volumes", partial(check_split_stacks, view)
     yield "backups", partial(check_data, view, now_ns)
     yield from observed.secret_checks(view, now_ns)

@@ -40,6 +40,7 @@ from manager.orchestrator.claims.core.consumers import (
     needs_claim,
     uses_claim,
 )
+from manager.orchestrator.claims.core.first_starts import expect_first_start, record_first_start
 from manager.orchestrator.claims.core.labels import (
     is_bound_task,
     is_stateful_task,
@@ -140,6 +141,7 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         if find_pin(tx, consumer).node_id and find_task_conflict(tx, task, consumer, pinned_id):
             return None
         labels = _build_claim_labels(tx, consumer) | build_guard_labels(tx, task, consumer)
+        labels |= expect_first_start(tx, consumer, task)
     if _keeps_anonymous_volumes(tx, consumer):
         labels[KEEPS_ANONYMOUS_LABEL] = ""
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
@@ -147,6 +149,7 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
 
 def record_status(tx: Transaction, old: Task, task: Task) -> None:
     """Handle a status report: bind the task's volumes, or drop an unused reservation."""
+    record_first_start(tx, old, task)
     if has_container(old):
         return
     if (claim := find_slot_claim(tx, task)) is not None and claim.node_id == task.node_id:
