@@ -11,6 +11,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from manager.gateway.core.offline_nodes import find_password_secret
+from manager.orchestrator.claims.core.hazards import runs_database
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.expiry import inherit_labels
@@ -44,7 +45,7 @@ from manager.state.queries.secret_versions import (
     get_original_name,
     list_older_versions,
 )
-from manager.state.queries.stacks import find_latest
+from manager.state.queries.stacks import find_latest, list_services
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
 from skep.api.behavior_changes.v0_5 import ENV_SECRET_SETTINGS
 from skep.api.errors import Conflict
@@ -238,15 +239,16 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
 def add_variable_hazards(changeset: Changeset) -> None:
     """Add a hazard for each changed password variable of a service with persistent data.
 
-    core/hazards/databases.py judges the variables of known databases.
+    core/hazards/databases.py judges the variables of a known database, which its clients share.
     """
+    has_database = any(runs_database(s.spec) for s in list_services(changeset.tx, changeset.stack))
     for change in changeset.changes:
         names = [
             name
             for field in change.Fields
             if field.New
             and is_password_name(name := get_variable_name(field))
-            and not is_init_variable(name)
+            and not (has_database and is_init_variable(name))
         ]
         service = changeset.tx.services.find(name=change.Name) if names else None
         if service is not None and _has_persistent_data(service.spec):

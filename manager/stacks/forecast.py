@@ -27,6 +27,7 @@ from manager.orchestrator.core.overlap import (
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.data_loss.core.hazards import list_data_hazards
 from manager.orchestrator.drain.core import budget
+from manager.reporting.finding import join_names
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.exited_servers import has_exited_server, list_completed_tasks
 from manager.stacks.core.restores import find_awaited_dump, list_awaited_dumps
@@ -37,7 +38,7 @@ from manager.state.objects.node import node_volume_id
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.node_status import get_node_name, may_get_traffic
+from manager.state.queries.node_status import get_node_name, is_down_but_serving, may_get_traffic
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
@@ -63,6 +64,7 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
     changeset.hazards += list_downtime_hazards(changeset, forecasts)
     if changeset.defaults.includes(CAREFUL_PLANS):
         changeset.hazards += list_outage_hazards(changeset)
+        changeset.hazards += _iter_down_node_hazards(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
         active_count = sum(map(is_active, tx.tasks.by(service=service.id)))
         forecasts[service.spec.Name] = TaskForecast(Stopped=active_count)
@@ -175,6 +177,22 @@ def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
                 Object=f"service {service.spec.Name}",
                 Message="it has no healthy task now, and is neither changed nor waited for",
                 Remedy="`skep status` shows the cause",
+            )
+
+
+def _iter_down_node_hazards(changeset: Changeset) -> Iterator[Hazard]:
+    """Yield a hazard for each node that is down, while tasks of the stack still run there."""
+    tx = changeset.tx
+    names = {service.id: service.spec.Name for service in list_services(tx, changeset.stack)}
+    for node in filter(is_down_but_serving, tx.nodes.scan()):
+        targets = filter(is_target, tx.tasks.by(node=node.id))
+        if affected := sorted({names[t.service_id] for t in targets if t.service_id in names}):
+            yield Hazard(
+                Kind=HazardKind.NODE.value,
+                Object=f"node {node.display_name}",
+                Message=f"it is down, so its tasks of {join_names(affected)} can be neither "
+                "checked nor stopped",
+                Remedy="start its daemon first; `skep status` shows the cause",
             )
 
 

@@ -13,14 +13,14 @@ from manager.stacks.core.first_starts import iter_first_start_hazards
 from manager.stacks.core.hazards.addresses import Specs, iter_host_hazards, iter_public_hazards
 from manager.stacks.core.hazards.checkout import find_checkout_hazard
 from manager.stacks.core.hazards.databases import iter_database_hazards
-from manager.stacks.core.hazards.mounts import iter_mount_hazards
+from manager.stacks.core.hazards.mounts import iter_mount_hazards, iter_removal_hazards
 from manager.stacks.core.history import list_deployed_commits
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.renames import check_renamed_project, iter_empty_successor_hazards
 from manager.state.objects.stack import StackSnapshot
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.volume_ids import VolumeID
-from skep.api.behavior_changes.hazards import BLOCKING_HAZARDS
+from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
 from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, describe_stop, list_unaccepted
 from skep.api.types.stacks import StackDeployRequest
@@ -45,6 +45,8 @@ def add_deploy_hazards(
         return
     before, after = _list_specs(changeset, baseline)
     _add_data_hazards(changeset, before, after)
+    removed = [s for n, s in before.items() if n not in after and n not in changeset.successors]
+    changeset.hazards += iter_removal_hazards(tx, removed, after.values())
     declared = {spec.Name for spec in request.Spec.Services}
     changeset.hazards += iter_empty_successor_hazards(tx, before, after, declared)
     changeset.hazards += iter_public_hazards(before, after)

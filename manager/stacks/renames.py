@@ -20,6 +20,7 @@ from manager.orchestrator.claims.core.hazards import (
     suggest_keeping_data,
 )
 from manager.orchestrator.core.spec_versions import with_replica_count
+from manager.scheduler.core.requirements import host_ports
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hazards.addresses import Specs, build_downtime_hazard, is_server
 from manager.stacks.core.hazards.mounts import list_spec_claims
@@ -27,9 +28,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image
-from skep.api.behavior_changes.hazards import BLOCKING_HAZARDS, RENAMED_SERVERS
+from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, RENAMED_SERVERS
 from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard
+from skep.api.types.plan_notes import PlanNote
 from skep.api.types.services import ServiceSpec
 
 _TRAFFIC_LABEL_GROUPS: Final = ("http", "ingress", "publish", "rollout", "autoscale")
@@ -53,15 +55,15 @@ def stop_renamed_services(
     for name in sorted(stored.keys() - {spec.Name for spec in specs}):
         old, endpoints = stored[name], _list_endpoints(stored[name])
         for new in (spec for spec, wanted in created if wanted & endpoints):
-            if not prunes:
+            if prunes:
+                changeset.successors.setdefault(name, []).append(new.Name)
+                changeset.hazards += list_guard_hazards(old, new)
+                stopped[name] = _without_traffic(old)
+            elif not _has_host_port(new):  # services on different nodes can share a host port
                 changeset.errors.append(
                     f"service {new.Name}: it has a port or a host name of {name}, which is not in "
                     "the file: if the service is renamed, deploy with --prune"
                 )
-                continue
-            changeset.successors.setdefault(name, []).append(new.Name)
-            changeset.hazards += list_guard_hazards(old, new)
-            stopped[name] = _without_traffic(old)
     changeset.hazards += [
         build_downtime_hazard(
             name,
@@ -125,7 +127,13 @@ def check_renamed_project(changeset: Changeset, specs: Sequence[ServiceSpec]) ->
             return
         if not changeset.errors:
             name = stack + claim.service_name.removeprefix(claim.owner)
-            changeset.hazards.append(build_data_hazard(name, message, remedy))
+            if services:  # the site is still served
+                note = PlanNote(
+                    Kind="project", Object=f"service {name}", Message=message, Remedy=remedy
+                )
+                changeset.plan_notes.append(note)
+            else:
+                changeset.hazards.append(build_data_hazard(name, message, remedy))
             return
 
 
@@ -136,10 +144,14 @@ def _is_same_database(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 
 def _list_endpoints(spec: ServiceSpec) -> set[str]:
-    """Return the published ports and the host rules that only one service can have."""
+    """Return a service's published ports and host rules."""
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec else ()
     numbers = {f"{p.PublishedPort}/{p.Protocol or 'tcp'}" for p in ports if p.PublishedPort}
     return numbers | get_host_paths(spec)
+
+
+def _has_host_port(spec: ServiceSpec) -> bool:
+    return bool(spec.EndpointSpec and host_ports(spec.EndpointSpec.Ports))
 
 
 def _without_traffic(spec: ServiceSpec) -> ServiceSpec:

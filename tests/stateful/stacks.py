@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -10,6 +12,7 @@ from manager.rollouts.core.release import find_blocker
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack
+from manager.stacks.hazards import HazardsNotAccepted
 from manager.stacks.rollback import roll_back_stack
 from manager.state.core.secret_references import clear_version_ids
 from manager.state.objects.service import Service
@@ -86,6 +89,17 @@ def build_release(
     )
 
 
+async def _accept_hazards(send, request):
+    """Send a request as a user who accepts each hazard, since releases drop ports and volumes."""
+    while True:
+        try:
+            return await send(request, SYSTEM)
+        except HazardsNotAccepted as refusal:
+            names = re.findall(r"--accept (\S+)", refusal.message)
+        assert set(names) - set(request.Accept)
+        request = replace(request, Accept=[*request.Accept, *names])
+
+
 @dataclass
 class _Expectation:
     """updating: the services to be pruned, whose own update may still fail and roll back."""
@@ -147,7 +161,7 @@ class StackModel:
     async def deploy(self, spec: StackSpec) -> None:
         before, key, floor = self._read_release(), int(spec.Secrets[0].Data), self._find_floor()
         request = StackDeployRequest(Spec=spec, Prune=True, Deadline=60 * 10**9)
-        response = await deploy_stack(self._cluster.env, request, SYSTEM)
+        response = await _accept_hazards(partial(deploy_stack, self._cluster.env), request)
         self._min_key = floor
         key = max(key, self.key)
         after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
@@ -164,7 +178,7 @@ class StackModel:
         request = StackDeployRequest(
             Spec=spec, Prune=True, Deadline=60 * 10**9, Replace=True, SkipCanary=skips_canary
         )
-        number = (await deploy_stack(self._cluster.env, request, SYSTEM)).Revision
+        number = (await _accept_hazards(partial(deploy_stack, self._cluster.env), request)).Revision
         after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
         previous = self._cluster.view.stack_revisions.get(f"{_STACK}.{number - 1}")
         is_known = replaced is not None and previous.reason.endswith(f"by revision {number}")
@@ -175,7 +189,9 @@ class StackModel:
     async def roll_back(self) -> None:
         before, floor = self._read_release(), self._find_floor()
         request = StackRollbackRequest(Deadline=60 * 10**9)
-        response = await roll_back_stack(self._cluster.env, _STACK, request, SYSTEM)
+        response = await _accept_hazards(
+            partial(roll_back_stack, self._cluster.env, _STACK), request
+        )
         if not response.IsAborted:
             self._min_key = floor
         if not response.IsAborted and not response.IsUnchanged:

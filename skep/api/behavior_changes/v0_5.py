@@ -34,6 +34,16 @@ PRIVATE_DATA: Final = _stack_default(
     "accepts other stacks as writers, and `skep run` with its only writer's command",
     "refuses both, also in a parent or child folder",
 )
+BLOCKING_HAZARDS: Final = _stack_default(
+    "a deploy or rollback with a blocking hazard, such as a renamed volume",
+    "prints the hazard, and goes on",
+    "asks at a terminal, and otherwise fails unless `--accept` names the hazard",
+)
+RENAMED_SERVERS: Final = _stack_default(
+    "a new service with the port or host name of a service that `--prune` removes",
+    "is refused",
+    "takes it over, and the old service stops first",
+)
 GROUPED_FINDINGS: Final = _gated(
     "the text of `skep status`",
     "has an entry for each finding",
@@ -360,4 +370,9 @@ PRIVATE_BUILD_FILES: Final = _stack_default(
     "`.env`, an env file, or a file in a secret's `command`, in a build context",
     "is sent",
     "is left out, unless `COPY` or a `!` line of `.dockerignore` names it",
+)
+UNNAMED_HAZARDS: Final = _corrected(
+    "a renamed database, a lost port or host, an older checkout, or a node that is down",
+    "is missing from a plan's hazards",
+    "is a hazard",
 )

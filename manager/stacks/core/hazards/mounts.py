@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from manager.orchestrator.claims.core.consumers import build_consumer, list_group_claims
 from manager.orchestrator.claims.core.hazards import build_data_hazard, suggest_keeping_data
@@ -67,6 +67,23 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
         yield build_data_hazard(new.Name, message, remedy).as_blocking(
             message, successor and (successor.Source, _get_subpath(successor))
         )
+
+
+def iter_removal_hazards(
+    tx: Transaction, removed: Iterable[ServiceSpec], kept: Iterable[ServiceSpec]
+) -> Iterator[Hazard]:
+    """Yield a blocking hazard for each volume without a claim that loses its last service."""
+    mounted = {mount.Source for spec in kept for mount in list_mounts(spec.TaskTemplate)}
+    for old in removed:
+        claimed = {volume for claim in list_spec_claims(tx, old) for volume in claim.volumes}
+        for mount in list_mounts(old.TaskTemplate):
+            data = to_data_mount(old, 1, mount)
+            is_covered = mount.Source in mounted or (data is not None and data.source in claimed)
+            is_data = not mount.ReadOnly and _holds_data(get_image(old), mount)
+            if mount.Source and is_data and not is_covered:
+                message = f"it is removed, and leaves {describe_data(mount.Source)}"
+                hazard = build_data_hazard(old.Name, message, suggest_keeping_data(mount.Source))
+                yield hazard.as_blocking("removed", mount.Source)
 
 
 def _holds_data(image: str, mount: Mount) -> bool:

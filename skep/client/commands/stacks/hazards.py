@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes.hazards import BLOCKING_HAZARDS
+from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.hazards import Hazard, describe_stop, format_accept_flags, list_unaccepted

@@ -208,7 +208,7 @@ def test_rollback_removes_a_later_service_with_its_port(shop) -> None:
     assert shop.roll_back() is DEPLOYED
 
 
-def test_data_on_a_lost_node_blocks_and_its_outage_is_named(shop) -> None:
+def test_data_on_a_down_node_blocks_and_the_node_is_named(shop) -> None:
     lost, site = db(on="==host-w1"), web(on="==host-w2")
     shop.deploy(stack(lost, site))
     shop.cut_off("w1", loses_power=True)
@@ -218,7 +218,7 @@ def test_data_on_a_lost_node_blocks_and_its_outage_is_named(shop) -> None:
     (outage,) = shop.plan(stack(lost, site)).Hazards
 
     assert "instead of the volume shop_pg on host-w1" in stop
-    assert outage.Message.startswith("it has no healthy task")
+    assert outage.Message.startswith("it is down, so its tasks of shop_db")
 
 
 def test_older_defaults_name_the_hazard_and_go_on(shop) -> None:
@@ -242,3 +242,15 @@ def test_older_checkout_blocks_but_a_newer_one_after_a_rollback_does_not(shop) -
     assert list_names("c") == list_names("a", "ahead") == list_names("b-dirty") == []
     shop.roll_back()
     assert shop.deploy(second, CheckoutCommit="b") is DEPLOYED
+
+
+def test_removed_service_blocks_for_its_volume_on_shared_storage(running) -> None:
+    stops = list_stops(running.plan(stack(db()), Prune=True))
+
+    assert "data:web: it is removed, and leaves the volume nfs" in stops
+
+
+def test_second_replica_of_an_unknown_program_with_data_blocks(running) -> None:
+    (stop,) = list_stops(running.plan(stack(db(), web(count=2))))
+
+    assert stop.startswith("data:web: its replicas would all write")

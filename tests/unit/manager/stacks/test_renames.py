@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from manager.services.remove import remove_service
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, StackSpec
@@ -78,7 +79,11 @@ def test_renamed_project_is_told_which_stack_has_its_database(shop) -> None:
     site = replace(service("web", port=PORT), Name="store_web")
 
     refused = shop.plan(StackSpec(Name="store", Services=[database, site]))
+    copy = shop.plan(StackSpec(Name="store", Services=[database]))
+    for old in shop.services:
+        shop.call(remove_service(shop.env, old.id))
     (hazard,) = shop.plan(StackSpec(Name="store", Services=[database])).Hazards
 
     assert refused.Errors[-1].endswith("if the project was renamed, deploy it as shop")
+    assert (copy.Hazards, hazard.Message in [note.Message for note in copy.Notes]) == ([], True)
     assert (hazard.Name, hazard.Remedy) == ("", "if the project was renamed, deploy it as shop")

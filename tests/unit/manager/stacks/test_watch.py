@@ -409,7 +409,8 @@ def test_rollback_restores_pruned_objects_and_removes_new_ones(shop: Shop) -> No
 def test_rollback_that_is_refused_in_part_changes_nothing(shop: Shop) -> None:
     port = PortConfig(TargetPort=80, PublishedPort=8080)
     shop.deploy(release("v1", service("api", port=port)))
-    shop.deploy(release("v2", service("api"), service("new")))
+    second = release("v2", service("api"), service("new"))
+    shop.deploy(second, Accept=shop.list_stops(second))
     other = replace(spec(ONE), Name="other", EndpointSpec=service("api", port=port).EndpointSpec)
     shop.call(create_service(shop.env, other))
     before = shop.images

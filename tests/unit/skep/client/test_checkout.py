@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.client.checkout import describe_checkout
+from skep.client.checkout import compare_commits, describe_checkout
 
 PATH = os.environ["PATH"]
 
@@ -69,3 +69,15 @@ def test_checkout_without_a_commit_has_none(root: Path, script: str) -> None:
     run(root / "app", script)
 
     assert describe_checkout(root / "app") == ""
+
+
+@pytest.mark.parametrize("root", ["with git"], indirect=True)
+def test_commits_are_compared_unless_the_history_is_incomplete(root: Path) -> None:
+    script = "git commit -q --allow-empty -m two; git clone -q --depth 1 file://$PWD shallow"
+    new, old = run(root, f"{script}; git rev-list HEAD").split()
+
+    assert compare_commits(root, f"{old}-dirty", new) == "behind"
+    assert compare_commits(root, new, old) == "ahead"
+    assert compare_commits(root, new, "1" * 40) == "diverged"
+    assert compare_commits(root, new, "--all") is None
+    assert compare_commits(root / "shallow", new, old) is None
