@@ -138,6 +138,7 @@ nav:
       - Stacks and services:
           - reference/stacks.md
           - reference/compose-files.md
+          - reference/plan-notes.md
           - reference/daily-verbs.md
           - reference/init.md
           - reference/deploy-from-source.md

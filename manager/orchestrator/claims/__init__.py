@@ -11,6 +11,8 @@
     core/first_starts.py records whether a new database has completed its initialization
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
+    core/same_node.py    finds the one node of a stack's services with `skep.same-node`
+    core/split_stacks.py finds their tasks on other nodes, which same_node_loop.py stops
     scheduler_hooks.py   plugs placement.py and binding.py into the scheduler
     operations.py        lists, moves and releases claims
 

@@ -147,6 +147,8 @@ class Project:
                 own = objects.setdefault(name, definition)
                 if own != definition or own.replaced:
                     self._report.spend(location, _count_values(definition))
+                    if build := definition.get("build"):  # the override has another directory
+                        build.setdefault("context", build["directory"])
                     objects[name] = merge_as_compose(definition, own)
 
 

@@ -120,9 +120,9 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         if has_claims or NAMESPACE_LABEL in task.service_labels
         else None
     )
-    members = list_followed_members(tx, task)
-    follows = members and not (consumer and find_pin(tx, consumer).node_id)
-    if follows and find_member_node(tx, members) not in ("", task.node_id):
+    is_pinned = has_claims and consumer is not None and find_pin(tx, consumer).node_id
+    members = [] if is_pinned else list_followed_members(tx, task)
+    if members and find_member_node(tx, members) not in ("", task.node_id):
         return None
     # An older leader may have stored `skep.stateful` before all managers could read claims.
     if consumer is None or tx.schema < KINDS[CLAIMS.kind]:
@@ -132,7 +132,7 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         pin = find_pin(tx, consumer)
         if pin.node_id not in ("", task.node_id) or find_hold(tx, pin.claims):
             return None
-        is_decided = follows or pin.node_id
+        is_decided = members or pin.node_id
         pinned_id = task.node_id if is_decided else _choose_initial_node(tx, consumer, task.node_id)
         _reserve(tx, consumer, replace(task, node_id=pinned_id))
         if pinned_id != task.node_id:

@@ -45,6 +45,15 @@ def test_context_at_github_is_a_repository(folder: Folder) -> None:
     assert settings.Remote == "https://github.com/o/r.git#v1:app"
 
 
+def test_overridden_build_keeps_the_folder_of_its_included_file(folder: Folder) -> None:
+    folder.write("app/other.yaml", compose_file("build: {target: a}"))
+
+    loaded = folder.load_new(compose_file("build: {target: b}") + "include: [app/other.yaml]")
+
+    directories = loaded.builds["shop_web"].definition.directories
+    assert [*directories.values()] == [str(folder.path / "app")]
+
+
 def test_file_overrides_the_services_that_it_includes(folder: Folder) -> None:
     web = "web: {image: app, user: other, environment: {A: a, B: b}}"
     folder.write("other.yaml", f"services: {{{web}, debug: {{image: app}}}}")
