@@ -133,6 +133,6 @@ def _hides_clients(spec: ServiceSpec, port: PortConfig) -> bool:
     loopback = f"127.0.0.1:{port.PublishedPort or port.TargetPort}/"
     return (
         port.PublishMode != "host"
-        and port.TargetPort != HTTP_TARGET_PORT.find(spec.Labels)  # the gateway sends a header
+        and port.TargetPort not in HTTP_TARGET_PORT.read(spec.Labels)  # the gateway sends a header
         and loopback not in spec.Labels.get(PUBLISH_ADDRESS.name, "")
     )

@@ -74,7 +74,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "offline_since_ns": 4,
         "wireguard": 4,
     },
-    StackDeployRequest: {"Accept": 5, "CommitOrders": 5},
+    StackDeployRequest: {"Accept": 5, "CommitOrders": 5, "Notes": 5, "ShowsNotes": 5},
     SavedContent: {"replaced_ns": 4},
     StackRevision: {
         "step": 4,

@@ -4,6 +4,7 @@ import pytest
 
 from manager.orchestrator.claims.core.split_stacks import check_split_stacks
 from skep.api.errors import Conflict
+from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.stacks import DeployState
@@ -12,7 +13,7 @@ from skep.api.types.volume_operations import VolumeOperationPhase
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.moves.test_driver import LOGS, PG, shop
 from tests.unit.manager.orchestrator.claims.world import DataShop, app
-from tests.unit.manager.stacks.harness import stack
+from tests.unit.manager.stacks.harness import CANARY, stack
 
 __all__ = ["shop"]
 
@@ -84,6 +85,15 @@ def test_running_stack_gathers_at_its_data_and_a_rollback_frees_it(shop):
     assert deploy(shop, member("db", PG), member("web", count=3), member("proxy")) == shop.old
     assert shop.roll_back() is DeployState.DEPLOYED
     assert len(set(list_nodes(shop))) > 1
+
+
+def test_canary_runs_on_the_node_of_its_stack(shop):
+    port = PortConfig(TargetPort=80, PublishedPort=80)
+    old, new = (member("web", image=image, labels=CANARY, port=port) for image in ("v1", "v2"))
+    home = deploy(shop, member("proxy"), old)
+
+    assert shop.deploy(stack(member("proxy"), new)) is DeployState.PAUSED
+    assert list_nodes(shop) == [home] * 3
 
 
 def test_new_constraint_of_one_service_moves_all(shop):

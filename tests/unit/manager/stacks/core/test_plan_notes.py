@@ -41,6 +41,12 @@ def test_application_gets_the_same_notes_before_and_after_its_deploy(shop):
     assert [note for note in shop.plan(stack(*services)).Notes if note.IsNew] == []
 
 
+def test_port_of_the_gateway_gets_no_note_on_addresses(shop):
+    notes = list_notes(shop, app("web", port=PORT, labels={"skep.http.port": "80"}))
+
+    assert [kind for kind, _ in notes] == ["health", "update"]
+
+
 def test_declarations_end_the_notes_of_a_server(shop):
     guessed = app("web", port=PORT)
     labels, update = {"skep.ingress.policy": "cluster"}, UpdateConfig(Order="start-first")
