@@ -25,11 +25,11 @@ from skep.api.types.tasks import Placement
 def mount_image_volumes(changeset: Changeset, stack: StackSpec) -> StackSpec:
     """Return a stack with its labelled volumes replaced. Errors go to the changeset."""
     owners = {
-        mount.Source: owner
+        mount.Source: name
         for spec in stack.Services
         for mount in list_mounts(spec.TaskTemplate)
         if mount.Source and mount.VolumeOptions
-        if (owner := VOLUME_FROM_IMAGE.read(mount.VolumeOptions.Labels or {}))
+        if (name := VOLUME_FROM_IMAGE.read(mount.VolumeOptions.Labels or {}))
     }
     for volume, name in owners.items():
         with changeset.attempt("volume", volume):

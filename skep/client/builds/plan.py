@@ -1,4 +1,4 @@
-"""Decide which services of a stack need a build, and pin the others to their built images."""
+"""Group the services of a stack by their builds, and pin them to the built images."""
 
 from __future__ import annotations
 

@@ -166,7 +166,9 @@ def test_another_node_builds_for_a_drained_manager_and_an_interrupt_stops_it(swa
 def test_plan_id_covers_the_source_and_a_refused_deploy_builds_nothing(manager):
     compose = f"name: reviewed\nservices:\n  a: {{build: ., {IDLE}}}"
     write(manager, {"compose.yaml": compose, "Dockerfile": "FROM busybox\nCOPY f /f", "f": "1"})
-    plan = json.loads(shell.run(manager, "skep stack plan --detailed-exitcode --format json", 7))
+    plan = json.loads(
+        shell.run(manager, "skep stack plan --detailed-exitcode --format json 2>notes", 7)
+    )
     deploy = f"skep stack deploy --plan {plan['ID']}"
     assert [build["Services"] for build in plan["Builds"]] == [["reviewed_a"]]
 
@@ -297,6 +299,18 @@ RUN --mount=from=tool,dst=/tool cat /f /tool/f > /seen"""
 
     write(manager, {"app/Dockerfile": "ARG BASE=commonx\nFROM ${BASE%x}"})
     assert "this deploy builds common too" in shell.run(manager, "skep stack deploy", exit_code=1)
+
+
+def test_plan_knows_a_database_before_its_build(manager):
+    compose = """name: rows
+services: {a: {build: a, volumes: ["rows:/rows"]}, b: {build: b, volumes: ["rows:/rows"]}}
+volumes: {rows: }"""
+    files = {"a/Dockerfile": "FROM postgres:16", "b/Dockerfile": "FROM postgres:17"}
+    write(manager, {"compose.yaml": compose, **files})
+
+    output = shell.run(manager, "skep stack plan", exit_code=1)
+
+    assert "it would write to the volume rows_rows beside" in output
 
 
 def test_deploy_names_hidden_files_and_an_ignored_image(manager):

@@ -174,3 +174,27 @@ def test_index_of_several_platforms_runs_on_other_nodes(swarm, tmp_path):
     create = ("service", "create", "-d", "--no-resolve-image", "--name=mixed", "--mode=global")
     swarm[0].docker(*create, f"mixed:latest@{result.Digest}")
     wait_for_tasks(swarm[0], "mixed", 3)
+
+
+def test_base_of_several_platforms_is_pinned_and_reused_only_if_complete(swarm):
+    session = BuildSession(connect_socket(swarm[0].socket), lambda _: None, lambda _: None)
+
+    def build(dockerfile, architectures=("amd64", "arm64"), **options):
+        platforms = [f"linux/{name}" for name in architectures]
+        start = BuildStart(
+            Settings=BuildSettings(),
+            Platforms=platforms,
+            Dockerfile=dockerfile,
+            Contexts=[],
+            Secrets={},
+            **options,
+        )
+        return f"layered@{session.run('', ['layered'], start, []).Digest}"
+
+    source = b"FROM scratch\nARG TARGETARCH\nWORKDIR /$TARGETARCH"
+    base = build(source)
+    user = b"FROM scratch\nARG TARGETARCH\nCOPY --from=base /$TARGETARCH /own"
+
+    assert build(user, Images={"docker.io/library/base:latest": base}) != base
+    assert build(b"not a Dockerfile", Reuse=base) == base
+    assert build(source, ("amd64", "s390x"), Reuse=base) != base

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from manager.orchestrator.core.crash_loops import STABLE_NS
-from manager.orchestrator.core.overlap import runs_same_application
+from manager.orchestrator.core.same_image import runs_same_application
 from manager.reporting.finding import format_span, join_names
 from manager.state.core.query import Rows, View
 from manager.state.core.secret_references import list_secret_and_config_ids

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shlex
 from collections.abc import Iterator
@@ -49,4 +48,4 @@ def _iter_command_files(command: SecretCommand) -> Iterator[str]:
             words.extend(lexer)
         for word in {*words, *(word.rpartition("=")[2].removeprefix("@") for word in words)}:
             if word and "\0" not in word and not _PROGRAM.search(word):
-                yield os.path.join(command.directory, word)
+                yield str(command.directory / word)
