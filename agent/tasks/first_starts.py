@@ -6,7 +6,8 @@ from msgspec.structs import replace
 
 from agent.executor.core.task_to_container import TaskContainer
 from skep.api.anonymous_volumes import is_anonymous_volume_name
-from skep.api.first_starts import FIRST_START_LABEL
+from skep.api.databases import get_program_image
+from skep.api.first_starts import FIRST_START_LABEL, NEW_DATABASE, initializes_database
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 
@@ -21,7 +22,9 @@ def mark_first_start(task: AssignedTask, container: TaskContainer) -> TaskContai
         for mount in mounts
         if mount.Source and mount.Source not in claimed
     )
-    labels = {**(request.Labels or {}), FIRST_START_LABEL: ""}
-    return (
-        replace(container, request=replace(request, Labels=labels)) if has_new_data else container
-    )
+    if not has_new_data or (spec := task.Spec.ContainerSpec) is None:
+        return container
+    image, command = get_program_image(spec.Image, task.ServiceLabels), [*spec.Command, *spec.Args]
+    is_database = any(initializes_database(image, command, mount.Target) for mount in mounts)
+    labels = {**(request.Labels or {}), FIRST_START_LABEL: NEW_DATABASE if is_database else ""}
+    return replace(container, request=replace(request, Labels=labels))

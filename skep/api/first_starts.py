@@ -15,6 +15,8 @@ from skep.process.times import MINUTE_NS
 
 FIRST_START_LABEL: Final = "internal.skep.first-start"
 """Marks a task, and its container, whose data is new."""
+NEW_DATABASE: Final = "database"
+"""The label's value on a container that initializes a database."""
 
 START_PERIOD_NS: Final = 5 * MINUTE_NS
 """The default start period of a stack's health check, which is half the default deploy deadline.

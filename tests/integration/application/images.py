@@ -166,6 +166,7 @@ def _make_postgres():
     own = ImageFile(str(sample)[1:], sample.read_bytes() + b"listen_addresses = '*'\n", 0o644)
     layers = [_copy(programs, files), make_layer([own])]
     config = {"Cmd": ["postgres"], "Env": ["PATH=/bin", f"PGDATA={_DATA}"], "StopSignal": "SIGINT"}
+    config["ExposedPorts"] = {"5432/tcp": {}}
     return _make_official("postgres:17", "postgres", layers, [_DATA], config)
 
 
