@@ -16,6 +16,7 @@ _VARYING = {
     r"\b[a-z0-9]{25}\b|(?<=snapshot )\w{8}|(?<=replaced-)\w{8}|\b\w{12}(?= +TIME)": "ID",
     r"\b(node|host)\d\b": "NODE",
     r"\b(Leader|Reachable) +\S+": "MANAGER VERSION",
+    r" \([0-9a-f]{7}(-dirty)?\)": "",  # a commit, which a source archive lacks
     r"linux/\w+": "PLATFORM",
     r"\d+ of \d+ requests|order \d+ failed": "REQUESTS",
     r"Checks: \d+ passed": "CHECKS PASSED",
