@@ -53,10 +53,8 @@ def add_deploy_hazards(
     changeset.hazards += iter_host_hazards(tx, before, after, changeset.successors)
     # A volume that is no longer mounted has its own blocking hazard.
     unmounted = _list_volumes(before) - _list_volumes(after)
-    changeset.hazards += [
-        hazard if hazard.Object in unmounted else hazard.as_blocking(hazard.Message)
-        for hazard in iter_backup_hazards(tx, backups, changeset.list_pruned_services())
-    ]
+    volumes = {volume for volume, _ in backups} - unmounted
+    changeset.hazards += iter_backup_hazards(tx, backups, changeset.list_pruned_services(), volumes)
     if hazard := find_checkout_hazard(list_deployed_commits(tx, changeset.stack), request):
         changeset.hazards.append(hazard)
 
@@ -101,7 +99,7 @@ def _list_specs(changeset: Changeset, baseline: StackSnapshot) -> tuple[Specs, S
 
 
 def _list_volumes(specs: Specs) -> set[str]:
-    return {f"volume {m.Source}" for s in specs.values() for m in list_mounts(s.TaskTemplate)}
+    return {m.Source or "" for s in specs.values() for m in list_mounts(s.TaskTemplate)}
 
 
 def _add_data_hazards(changeset: Changeset, before: Specs, after: Specs) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from manager.services.core.backup_settings import BackupSettings, list_backup_settings
 from manager.state.core.transaction import Transaction
@@ -12,12 +12,16 @@ from skep.api.types.hazards import Hazard, HazardKind
 
 
 def iter_backup_hazards(
-    tx: Transaction, before: Mapping[VolumeID, BackupSettings], removed_names: Iterable[str] = ()
+    tx: Transaction,
+    before: Mapping[VolumeID, BackupSettings],
+    removed_names: Iterable[str] = (),
+    blocking_volumes: Collection[str] = (),
 ) -> Iterator[Hazard]:
     """Yield a hazard for each volume that loses its schedule, or else its backups before deploys.
 
     before:         the result of `list_backup_settings` before the services were written.
     removed_names:  the services that are still stored, but will be removed.
+    blocking_volumes:  the volumes for which a lost schedule blocks.
     """
     after = list_backup_settings(tx, dict.fromkeys(removed_names)) if before else {}
     for (volume, owner), old in sorted(before.items()):
@@ -33,9 +37,12 @@ def iter_backup_hazards(
             message, label = "its backups before deploys end", BACKUP_ON_DEPLOY.name
         else:
             continue
-        yield Hazard(
+        hazard = Hazard(
             Kind=HazardKind.DATA.value,
             Object=f"volume {volume}",
             Message=message,
             Remedy=f"if that is not intended, deploy with {label} and its other backup labels",
         )
+        # Users switch the backup before deploys off to get past one that fails.
+        is_blocking = label == BACKUP_SCHEDULE.name and volume in blocking_volumes
+        yield hazard.as_blocking(label) if is_blocking else hazard

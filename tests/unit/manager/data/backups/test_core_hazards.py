@@ -37,6 +37,7 @@ def test_deploy_that_ends_backups_is_a_hazard(shop, old, new, expected):
     shop.deploy(old)
 
     assert list_hazards(shop.plan(new)) == expected
+    assert bool(shop.list_stops(new)) == (expected == ENDED)
 
 
 def test_rollback_to_a_revision_without_backups_is_a_hazard(shop):

@@ -233,7 +233,8 @@ def test_shrunken_backup_displaces_no_full_one_after_a_handover(shop, shrinks_fi
 def test_failed_deletion_can_be_repeated(shop):
     shop.add_repository("second", S3 + "2")
     shop.label_swarm(repository="second")
-    shop.deploy(stack(app("db", volume("other"))))
+    spec = stack(app("db", volume("other")))
+    shop.deploy(spec, Accept=shop.list_stops(spec))
     other = shop.back_up("other").backup.result.snapshot_id
     shop.restic.errors[ForgetSnapshots] = "access denied"
     shop.forget(Volume="rows")
@@ -245,7 +246,8 @@ def test_failed_deletion_can_be_repeated(shop):
 
 
 def test_deletion_does_not_postpone_the_expiry_of_other_snapshots(shop):
-    shop.deploy(stack(app("db", volume("other", keep="last=1"))))
+    spec = stack(app("db", volume("other", keep="last=1")))
+    shop.deploy(spec, Accept=shop.list_stops(spec))
     *_, last = (shop.back_up("other").backup.result.snapshot_id for _ in range(2))
 
     shop.forget(Volume="rows")
@@ -255,7 +257,8 @@ def test_deletion_does_not_postpone_the_expiry_of_other_snapshots(shop):
 
 
 def test_volume_that_returns_during_a_deletion_keeps_its_schedule(shop):
-    shop.deploy(stack(app("db")))
+    spec = stack(app("db"))
+    shop.deploy(spec, Accept=shop.list_stops(spec))
     selection = SnapshotSelection(Volume="rows")
     shop.restic.step_s = 25
     result = shop.call(forget_snapshots(shop.env, shop.leader.tunnels.open, selection))
