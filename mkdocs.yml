@@ -143,6 +143,7 @@ nav:
           - reference/init.md
           - reference/deploy-from-source.md
           - reference/services.md
+          - reference/readiness.md
           - reference/tasks.md
           - reference/rollouts.md
           - reference/autoscaling.md

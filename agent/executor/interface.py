@@ -122,16 +122,6 @@ class Executor(Protocol):
         """
         ...
 
-    async def wait_listening(
-        self, container_id: str, ports: Collection[int], timeout_s: float
-    ) -> None:
-        """Wait until the container listens on these TCP ports, exits, or the timeout expires.
-
-        If `ports` is empty, any exposed port suffices. Returns immediately if the container has a
-        health check.
-        """
-        ...
-
     async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the container becomes unhealthy, which may never happen."""
         ...

@@ -15,9 +15,10 @@ import structlog
 
 from agent.executor.core.host_access import build_principal
 from agent.executor.core.task_files import TaskFile, TaskFileMount, find_env_file_targets
-from agent.executor.core.task_to_container import TaskContainer, list_http_ports, task_name
+from agent.executor.core.task_to_container import TaskContainer, task_name
 from agent.executor.interface import Executor, ExitStatus, RunningContainer
 from agent.executor.task_storage import TaskFiles, TaskSockets
+from agent.readiness.monitor import ReadinessMonitor
 from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import (
     check_claimed_volumes,
@@ -41,15 +42,13 @@ from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.runs import ONE_OFF_LABEL
-from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
+from skep.api.types.tasks import NODE_RESTARTED, NOT_READY_PREFIX, UNHEALTHY
 from skep.api.writers import SecondWriter
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
-from skep.process.times import parse_duration_ns
 
 log = structlog.get_logger(__name__)
 
-_DEFAULT_PORT_TIMEOUT = "30s"
 # Clients of a host port find it in the list of tasks, and cannot confirm that they saw it leave.
 # This covers the time from their last look-up to their connection.
 _HOST_PORT_GRACE_S = 0.1
@@ -102,8 +101,11 @@ class ControllerEnv:
 class TaskController:
     """Manages the container of one task."""
 
-    def __init__(self, env: ControllerEnv, task: AssignedTask) -> None:
+    def __init__(
+        self, env: ControllerEnv, task: AssignedTask, readiness: ReadinessMonitor | None = None
+    ) -> None:
         self._env = env
+        self._readiness = readiness
         self._task = task
         self._volumes = env.volumes if task.Volumes else None
         self._has_started = False
@@ -175,7 +177,7 @@ class TaskController:
     async def start(self) -> None:
         """Start the container, and wait until it is healthy or has exited with code 0.
 
-        Without a health check, a running container is healthy.
+        Without a health check, a running container is healthy. Its ports must be ready too.
         Errors:  SkepError; NonZeroExit if the container failed, or was stopped as unhealthy.
         """
         container_id = self._require_container()
@@ -189,7 +191,7 @@ class TaskController:
         if not await self._env.executor.wait_healthy(container_id):
             await self._env.executor.stop(container_id)
             raise NonZeroExit(await self._env.executor.wait_exit(container_id), UNHEALTHY)
-        await self._wait_for_ports(container_id)
+        await self._wait_ready(container_id)
         self._has_started = True
         if not self._env.executor.inspect(container_id).pid:
             exit_status = await self._env.executor.wait_exit(container_id)
@@ -270,20 +272,19 @@ class TaskController:
                 await event()
                 await self.start()
 
-    async def _wait_for_ports(self, container_id: str) -> None:
-        """Wait until the container listens on its ports, so that it gets no traffic too early.
-
-        This applies to tasks with an HTTP port, and to tasks started by a rollout or node drain.
-        """
-        labels = self._task.ServiceLabels
-        ports = list_http_ports(self._task)
-        timeout_ns = parse_duration_ns(
-            labels.get(PORT_TIMEOUT_LABEL, _DEFAULT_PORT_TIMEOUT if ports else "")
-        )
-        if PORT_TIMEOUT_LABEL in labels:
-            ports |= {p.TargetPort for p in self._task.Ports if p.Protocol in ("", "tcp")}
-        if timeout_ns:
-            await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
+    async def _wait_ready(self, container_id: str) -> None:
+        """Wait until the container is ready for clients; else stop it. Errors: TaskFailed."""
+        executor = self._env.executor
+        set_notice = partial(self._env.credentials.set_notice, self._task.ID, "task.not_ready")
+        fault = self._readiness and await self._readiness.wait_ready(container_id, set_notice)
+        if not fault:
+            return
+        has_exited = not executor.inspect(container_id).pid
+        await executor.stop(container_id)
+        exit_status = await executor.wait_exit(container_id)
+        if has_exited and exit_status.code != 0:
+            raise NonZeroExit(exit_status)
+        raise TaskFailed(": ".join(filter(None, (NOT_READY_PREFIX, fault, exit_status.error))))
 
     async def _check_exit_during_downtime(self, container_id: str) -> None:
         """Check a container that exited while the daemon was down; raise TaskFailed on failure."""

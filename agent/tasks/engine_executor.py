@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -14,8 +14,6 @@ from msgspec.structs import replace
 
 from agent.executor.core.connections import (
     count_inbound,
-    parse_exposed_tcp_ports,
-    parse_listening_ports,
 )
 from agent.executor.core.host_bindings import has_subnets, resolve_subnets
 from agent.executor.core.task_files import TaskFileMount
@@ -67,7 +65,6 @@ log = structlog.get_logger(__name__)
 # Accepted connections may stay open indefinitely, so they get only 0.2 s to finish short requests.
 _DRAIN_POLL_S = 0.02
 _MAX_DRAIN_POLLS, _MAX_POLLS_FOR_ACCEPTED = 50, 10
-_PORT_POLL_S = 0.1
 # Health checks are polled, because a check that does not change the status emits no event.
 _CHECK_POLL_S = 0.25
 
@@ -251,28 +248,6 @@ class EngineExecutor:
         return (
             _get_health_status(record) is not HealthStatus.UNHEALTHY or not record.state.is_running
         )
-
-    async def wait_listening(
-        self, container_id: str, ports: Collection[int], timeout_s: float
-    ) -> None:
-        """Wait up to `timeout_s` until the container listens on all of `ports`.
-
-        If `ports` is empty, any exposed TCP port suffices. Returns immediately if the container
-        has a health check.
-        """
-        config = self._get_record(container_id).config
-        exposed = parse_exposed_tcp_ports(config.ExposedPorts or {})
-        if build_probe(config) is not None or not (ports or exposed):
-            return
-        with suppress(TimeoutError, OSError):
-            async with asyncio.timeout(timeout_s):
-                while pid := self._get_record(container_id).state.pid:
-                    listening = parse_listening_ports(
-                        *await asyncio.to_thread(_read_tcp_tables, pid)
-                    )
-                    if listening.issuperset(ports) if ports else listening & exposed:
-                        return
-                    await asyncio.sleep(_PORT_POLL_S)
 
     async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the container becomes unhealthy."""

@@ -15,6 +15,7 @@ from agent.hooks import Hooks
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.pull import PeerPuller
 from agent.overlay.sync import OverlaySync
+from agent.readiness.probes import EngineProbes
 from agent.secrets.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.tasks import plugin_controller
 from agent.tasks.core.stray_writers import list_stray_writers
@@ -64,6 +65,7 @@ def _create(context: NodeContext) -> Hooks:
     worker = TaskWorker(
         WorkerEnv(
             executor=executor,
+            probes=EngineProbes(containers),
             files=create_task_files(containers),
             credential_files=context.get(TmpfsCredentialFiles),
             sockets=LimitedSockets(settings.current.exec_root / "sockets", context.app),

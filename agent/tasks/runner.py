@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from agent.executor.core.task_to_container import task_name
 from agent.executor.interface import RunningContainer
+from agent.readiness.monitor import ReadinessMonitor
 from agent.secrets.reloader import Reloader
 from agent.tasks.controller import NonZeroExit
 from agent.tasks.core.task_step import (
@@ -26,6 +27,7 @@ from agent.tasks.core.task_step import (
 )
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedTask
+from skep.api.types.readiness import ReadinessReport
 from skep.api.types.tasks import (
     UNHEALTHY,
     ContainerStatus,
@@ -91,8 +93,10 @@ class TaskRunner:
         now: Callable[[], str],
         on_status: StatusCallback,
         reloader: Reloader | None = None,
+        readiness: ReadinessMonitor | None = None,
     ) -> None:
         self.task = task
+        self._readiness = readiness
         self.reloader = reloader
         self.status = status
         self._controller = controller
@@ -177,12 +181,13 @@ class TaskRunner:
         return None
 
     async def _wait(self) -> None:
-        """Wait until the container exits, applying any reloads in the meantime."""
-        exited = self._controller.wait(self._report_unhealthy)
-        if self.reloader is None:
-            await exited
-        else:
-            await wait_first(exited, self.reloader.run(self.status.Reload, self._report_reload))
+        """Wait until the container exits; meanwhile, apply reloads and report on its ports."""
+        waits: list[Awaitable[None]] = [self._controller.wait(self._report_unhealthy)]
+        if self.reloader is not None:
+            waits.append(self.reloader.run(self.status.Reload, self._report_reload))
+        if self._readiness is not None and (container_id := self.container_id):
+            waits.append(self._readiness.watch(container_id, self._report_readiness))
+        await (wait_first(*waits) if len(waits) > 1 else waits[0])
 
     async def _advance(self, step: TaskStep, exit_code: int | None) -> None:
         await self._set_status(
@@ -214,15 +219,21 @@ class TaskRunner:
         self.status = replace(self.status, Reload=reload)
         await self._on_status(self.task, self.status)
 
+    async def _report_readiness(self, report: ReadinessReport | None) -> None:
+        self.status = replace(self.status, Readiness=report)
+        await self._on_status(self.task, self.status)
+
     async def _set_status(self, status: TaskStatus, exit_code: int | None) -> None:
         assert status.State > self.status.State, "an observed state only moves forward"
         if status.State in _SELF_TERMINATED_STATES:
             await self._controller.remove_files()
+        is_running = status.State is TaskState.RUNNING
         self.status = replace(
             status,
             Timestamp=self._now(),
             ContainerStatus=self._build_container_status(exit_code),
             PortStatus=self._build_port_status(status.State),
+            Readiness=self._readiness.report if self._readiness and is_running else None,
             UnnamedVolumes=self._controller.list_unnamed_volumes() or self.status.UnnamedVolumes,
         )
         await self._on_status(self.task, self.status)

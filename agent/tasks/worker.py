@@ -32,6 +32,8 @@ from agent.executor.task_storage import (
 )
 from agent.link.link import Link
 from agent.overlay.sync import OverlaySync
+from agent.readiness.monitor import ReadinessMonitor
+from agent.readiness.probes import PortProbes
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
@@ -49,10 +51,13 @@ from protos.skep.v1.dispatcher_pb2 import AssignmentsRequest
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
+from skep.api.readiness import list_client_ports
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.types.readiness import READINESS_CHECK_LABEL
+from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState, TaskStatus
 from skep.api.wire_version import VERSION
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
@@ -93,6 +98,7 @@ class WorkerEnv:
     get_allowed_privileges: Callable[[], Collection[str]] = tuple
     get_compatibility_level: Callable[[], CompatibilityLevel] = lambda: NEWEST_LEVEL
     volumes: NodeVolumes | None = None
+    probes: PortProbes | None = None
     add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
 
@@ -352,21 +358,27 @@ class TaskWorker:
             self._reporter.report(task.ID, status)
 
     def _add(self, task: AssignedTask, status: TaskStatus) -> TaskRunner:
+        readiness = None
+        if self._env.probes is not None and _may_have_clients(task):
+            readiness = ReadinessMonitor(self._env.probes, self._env.clock, task, status.Readiness)
         runner = TaskRunner(
             task,
             status,
-            self._create_controller(task),
+            self._create_controller(task, readiness),
             lambda: to_api_time(self._env.clock.now_ns()),
             self._on_status,
             Reloader(self._reloader_env, task) if _may_reload(task) else None,
+            readiness,
         )
         self._runners[task.ID] = runner
         return runner
 
-    def _create_controller(self, task: AssignedTask) -> RuntimeController:
+    def _create_controller(
+        self, task: AssignedTask, readiness: ReadinessMonitor | None
+    ) -> RuntimeController:
         if task.Spec.PluginSpec is not None and self._env.add_plugin_task is not None:
             return self._env.add_plugin_task(task)
-        return TaskController(self._controller_env, task)
+        return TaskController(self._controller_env, task, readiness)
 
     def _start_runner(self, task_id: str) -> None:
         assert self._group is not None
@@ -459,7 +471,15 @@ def _is_manager_status_stale(status: TaskStatus, manager_status: TaskStatus) -> 
     if status.State > manager_status.State or status.Reload != manager_status.Reload:
         return True
     message_changed = (status.Err, status.Message) != (manager_status.Err, manager_status.Message)
-    return status.State is manager_status.State is TaskState.RUNNING and message_changed
+    has_changed = message_changed or status.Readiness != manager_status.Readiness
+    return status.State is manager_status.State is TaskState.RUNNING and has_changed
+
+
+def _may_have_clients(task: AssignedTask) -> bool:
+    labels = task.ServiceLabels
+    is_checked = READINESS_CHECK_LABEL in labels or PORT_TIMEOUT_LABEL in labels
+    is_replica = task.JobIteration is None and ONE_OFF_LABEL not in labels
+    return is_replica and (is_checked or bool(list_client_ports(labels, task.Ports)))
 
 
 def _may_reload(task: AssignedTask) -> bool:

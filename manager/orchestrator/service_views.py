@@ -20,6 +20,7 @@ from manager.orchestrator.core.exclusive_jobs import describe_earlier_attempt, i
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
+from manager.orchestrator.core.readiness import choose_check
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
@@ -97,6 +98,7 @@ def build_service_view(
         has_new_defaults=uses_new_defaults,
         defaults_to_start_first=uses_safe_updates and starts_first_by_default(view, service),
         waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),
+        readiness_check=choose_check(view, service, has_rollout=rollout is not None),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service) or _follows_claims(view, service),
         anchored_task_ids=frozenset(find_anchors(view, tasks)),

@@ -12,6 +12,7 @@ from manager.services.core.spec_diff import diff_revisions
 from manager.services.queries import compute_service_status
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
+from manager.stacks.core.readiness import describe_unproven
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
@@ -78,6 +79,10 @@ def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCoun
     if revision is None and number:
         raise NotFound(f"stack {stack} has no revision {number}")
     status = _describe(view, now_ns, stack, revision, counts)
+    if revision is not None and revision.state is DeployState.DEPLOYED:
+        doubts = {s.spec.Name: describe_unproven(view, s) for s in list_services(view, stack)}
+        services = [replace(s, Unproven=doubts.get(s.Name, "")) for s in status.Services]
+        status = replace(status, Services=services)
     return status if revision is None else replace(status, FailedTasks=revision.failed_tasks)
 
 

@@ -25,6 +25,7 @@ from skep.process.times import to_api_time
 
 def to_api(task: StoredTask, view: View) -> Task:
     """Return a task in its API form; its networks are looked up in `view`."""
+    status = get_displayed_status(task, view)
     return Task(
         ID=task.id,
         Version=ObjectVersion(Index=task.meta.version_index),
@@ -35,7 +36,7 @@ def to_api(task: StoredTask, view: View) -> Task:
         # Hide a one-off task's slot, or clients would mistake it for the slot's replica.
         Slot=0 if task.one_off else task.api_slot,
         NodeID=task.node_id,
-        Status=get_displayed_status(task, view),
+        Status=replace(status, Readiness=None) if status.Readiness else status,
         DesiredState=task.desired_state,
         NetworksAttachments=[
             NetworkAttachment(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from agent.executor.core.task_files import TaskFileMount
@@ -17,7 +17,7 @@ from skep.api.writers import WriteConflict
 
 @dataclass
 class FakeContainer:
-    """A container; tests change its state by `finish`, `health`, `listens` and `unhealthy`."""
+    """A container; tests change its state by `finish`, `health` and `unhealthy`."""
 
     name: str
     files: Sequence[TaskFileMount] = ()
@@ -31,8 +31,6 @@ class FakeContainer:
     health: asyncio.Future[bool] = field(
         default_factory=lambda: asyncio.get_running_loop().create_future()
     )
-    awaited_ports: tuple[set[int], float] | None = None
-    listens: asyncio.Event = field(default_factory=asyncio.Event)
     unhealthy: asyncio.Event = field(default_factory=asyncio.Event)
     exit: asyncio.Future[ExitStatus] = field(
         default_factory=lambda: asyncio.get_running_loop().create_future()
@@ -142,14 +140,6 @@ class FakeExecutor:
             return True
         await asyncio.wait({container.health, container.exit}, return_when=asyncio.FIRST_COMPLETED)
         return container.exit.done() or container.health.result()
-
-    async def wait_listening(
-        self, container_id: str, ports: Collection[int], timeout_s: float
-    ) -> None:
-        """Record the request, and wait until the test sets `listens`."""
-        container = self._get(container_id)
-        container.awaited_ports = (set(ports), timeout_s)
-        await container.listens.wait()
 
     async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the test sets `unhealthy`."""

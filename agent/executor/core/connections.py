@@ -40,12 +40,6 @@ def count_inbound(*tables: str) -> InboundConnections:
     return InboundConnections(waiting, accepted)
 
 
-def parse_listening_ports(*tables: str) -> set[int]:
-    """Return the ports with a listener, from the contents of /proc/PID/net/tcp and tcp6."""
-    rows = (row for table in tables for row in _parse_table(table))
-    return {int(port, 16) for port, state, _ in rows if state == _LISTEN}
-
-
 def parse_exposed_tcp_ports(exposed: Iterable[str]) -> set[int]:
     """Return the TCP port numbers from exposed ports such as `80/tcp`."""
     numbers = (port.removesuffix("/tcp") for port in exposed)

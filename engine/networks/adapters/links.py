@@ -17,6 +17,7 @@ from engine.networks.adapters import host_links, namespaces, netlink, sandbox_li
 from engine.networks.adapters.bridges import HostBridges
 from engine.networks.adapters.host_links import delete_link, link_exists, translate_errors
 from engine.networks.adapters.link_parents import create_subinterface, ensure_parent
+from engine.networks.adapters.listeners import read_listeners
 from engine.networks.adapters.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.networks.adapters.netns import (
     enter_network,
@@ -40,6 +41,7 @@ from engine.networks.ports.network import (
     UserNamespace,
 )
 from skep.api.subnet_choice import is_default_route
+from skep.api.types.readiness import TcpListener
 from skep.process.tasks import finish_in_thread
 
 T = TypeVar("T")
@@ -98,6 +100,10 @@ class KernelLinks:
         for host_name in host_names:
             if not await _wait_until_removed(host_name):
                 await self.delete_host_link(host_name)
+
+    async def list_listeners(self, namespace_path: str) -> list[TcpListener]:
+        """Return the listening TCP sockets of a namespace ("" for the host). Errors: OSError."""
+        return await run_in_new_thread(lambda: read_listeners(namespace_path))
 
     async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
         """Connect to a loopback TCP port in a namespace ("" for the host). Errors: OSError."""

@@ -16,6 +16,7 @@ from msgspec import Struct
 from engine.core.id_maps import IdMaps
 from engine.networks.core.dns import Forward
 from engine.networks.core.firewall import MasqueradedClients, NetworkRules, PortMapping
+from skep.api.types.readiness import TcpListener
 
 # Arguments: a packet, and whether it arrived over TCP.
 QueryHandler = Callable[[bytes, bool], bytes | Forward | None]
@@ -119,6 +120,10 @@ class Links(Protocol):
 
         Waits until the kernel has removed the links.
         """
+
+    async def list_listeners(self, namespace_path: str) -> list[TcpListener]:
+        """Return the listening TCP sockets of a namespace ("" for the host). Errors: OSError."""
+        ...
 
     async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
         """Connect to a loopback TCP port in a namespace ("" means the host). Errors: OSError."""

@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from manager.allocator.core.ports import map_port_subnets
 from manager.allocator.core.vips import get_network_attachments, group_vip_addresses
 from manager.dispatcher.core.member_names import get_primary_names, has_slot_names, list_dns_names
+from manager.dispatcher.core.port_moves import select_targets, with_former_ports
 from manager.gateway.core.routes import build_route
 from manager.rollouts.core.traffic import (
     compute_target_weights,
@@ -28,6 +29,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.node_status import is_up, may_get_traffic
+from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.scopes import find_hidden_alias
 from manager.state.queries.targets import is_live_task
 from skep.api.labels.ingress import health_port, is_local_only
@@ -113,6 +115,8 @@ def build_overlay_service(
         # drop unreachable targets.
         is_needed = not network.spec.Ingress or endpoint_id == canary_side_id(service_id)
         return _build_dns_only_service(view, service, endpoint_id, tasks) if is_needed else None
+    is_ingress, has_rollout = network.spec.Ingress, active_rollout(view, service.id) is not None
+    tasks, former = select_targets(service, tasks, is_ingress=is_ingress, has_rollout=has_rollout)
     targets = compute_target_weights(view, service, tasks)
     if not targets and has_early_targets(service, network):
         targets = {task.id: 1 for task in list_early_targets(view, service, network.id)}
@@ -120,8 +124,7 @@ def build_overlay_service(
     route = build_route(view, service, network, targets)
     if not targets and not addresses and (route is None or not route.hosts):
         return None
-    is_ingress = network.spec.Ingress
-    return OverlayService(
+    overlay_service = OverlayService(
         id=service.id,
         names=(service.spec.Name, *_iter_aliases(view, service, network)),
         addresses=addresses,
@@ -132,6 +135,7 @@ def build_overlay_service(
         health_port=health_port(service.spec) if is_ingress else 0,
         http=route,
     )
+    return with_former_ports(overlay_service, former) if former else overlay_service
 
 
 def _build_dns_only_service(

@@ -43,6 +43,8 @@ class Feed:
         self.members: dict[str, Member] = {}
         self.services: dict[str, OverlayService] = {}  # without targets
         self.targets: dict[str, dict[str, int]] = {}
+        # The services whose target port depends on their targets (port_moves.py).
+        self.moving_ids: set[str] = set()
         # The changed ids of each recent version, and the total id count.
         self._history: deque[DirtySet] = deque()
         self._history_items = 0

@@ -33,6 +33,7 @@ from manager.dispatcher.core.network_members import (
 )
 from manager.dispatcher.core.overlay_feed import CurrentValues, Feed
 from manager.dispatcher.core.overlays import DirtySet
+from manager.dispatcher.core.port_moves import find_former_ports
 from manager.rollouts.core.traffic import side_ids, split_side_id
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.query import View
@@ -215,6 +216,12 @@ def _read_services(
     full_reread_ids = dirty.services | {id_ for id_ in dirty.targets if id_ not in feed.services}
     for service_id in {*dirty.services, *dirty.targets}:
         full_reread_ids |= _list_rollout_ids_to_resend(feed, view, service_id)
+    full_reread_ids.update(
+        service_id
+        for service_id, task_ids in dirty.targets.items()
+        if service_id in feed.moving_ids
+        or _has_former_ports(view, service_id, filter(None, map(view.tasks.get, task_ids)))
+    )
     for service_id in dirty.targets.keys() - full_reread_ids:
         weights = {}
         for task_id in dirty.targets[service_id]:
@@ -239,11 +246,23 @@ def _read_services(
         if service_id not in targets:
             targets[service_id] = []
             yield from _read_targets(view, network, service_id, targets[service_id])
+            _record_port_move(view, feed, service_id, targets[service_id])
         service = build_overlay_service(view, network, endpoint_id, targets[service_id])
         current.services[endpoint_id] = service
         if service is not None:
             dirty.members.update(id_ for id_ in service.targets if id_ not in feed.members)
         yield
+
+
+def _record_port_move(view: View, feed: Feed, service_id: str, targets: list[Task]) -> None:
+    feed.moving_ids.discard(service_id)
+    if _has_former_ports(view, service_id, targets):
+        feed.moving_ids.add(service_id)
+
+
+def _has_former_ports(view: View, service_id: str, tasks: Iterable[Task]) -> bool:
+    service = view.services.get(service_id)
+    return service is not None and any(find_former_ports(service, task) for task in tasks)
 
 
 def _has_healthy_target(

@@ -7,12 +7,15 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from manager.orchestrator.core.reload_progress import record_progress
+from manager.state.core.additions import FIELDS
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import apply_status
 from skep.api.anonymous_volumes import MAX_IMAGE_VOLUMES, is_anonymous_volume_name
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
+from skep.api.types.readiness import MAX_PORTS
 from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.printable import sanitize_line
 from skep.process.times import from_api_time, to_api_time
 
 _AGENT_STATES = frozenset(
@@ -29,6 +32,8 @@ _AGENT_STATES = frozenset(
     }
 )
 """States that agents report; only managers set the others."""
+
+_MAX_ADDRESS_LENGTH = 64
 
 # Cached, because tasks that were assigned together have the same timestamp.
 _parse_stored_time = lru_cache(maxsize=1024)(from_api_time)
@@ -77,6 +82,20 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
             status, UnnamedVolumes=_filter_anonymous_volumes(task, status.UnnamedVolumes)
         )
     return record_progress(apply_status(task, status, now_ns), now_ns)
+
+
+def limit_readiness(status: TaskStatus, schema: int) -> TaskStatus:
+    """Bound and sanitize a report on ports. Drop it while some manager could not store it."""
+    if (report := status.Readiness) is None:
+        return status
+    if schema < FIELDS[TaskStatus]["Readiness"]:
+        return replace(status, Readiness=None)
+    ports = tuple(
+        replace(port, Address=sanitize_line(port.Address, _MAX_ADDRESS_LENGTH))
+        for port in report.Ports[:MAX_PORTS]
+    )
+    report = replace(report, Ports=ports, OtherPorts=report.OtherPorts[:MAX_PORTS])
+    return replace(status, Readiness=report)
 
 
 def _filter_anonymous_volumes(task: Task, volumes: list[str]) -> list[str] | None:

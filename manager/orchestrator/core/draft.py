@@ -21,9 +21,10 @@ from manager.orchestrator.core.actions import (
     SetDesiredState,
 )
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
-from manager.orchestrator.core.dirty import CanaryClassifier
+from manager.orchestrator.core.dirty import CanaryClassifier, is_dirty
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
+from manager.orchestrator.core.readiness import build_baseline, with_check
 from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.view import NewId, ServiceView
 from manager.scheduler.core.pipeline import fits_any
@@ -32,6 +33,8 @@ from manager.state.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import CrashCount, Task
 from manager.state.queries.node_status import is_up
+from manager.state.queries.targets import is_target
+from skep.api.types.readiness import ReadinessCheck
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 
 _NONE_OMITTED = OmittedSlots()
@@ -308,8 +311,21 @@ class ServiceDraft:
         """Return the prototype for a version's new tasks, cached so that they share its fields."""
         if self._template is None or self._template[0] is not version:
             task = new_task(self.view, "", self.now_ns, desired=self.target_state, version=version)
-            self._template = version, task
+            self._template = version, with_check(task, self._build_readiness_check(version))
         return self._template[1]
+
+    def _build_readiness_check(self, version: Service) -> ReadinessCheck | None:
+        """Return the check for a version's tasks, with a baseline if an older release serves."""
+        check, service = self.view.readiness_check, self.service
+        if check is None or version.spec_version != service.spec_version:
+            return check
+        tasks = [*self._original_tasks.values()]
+        if self.omitted.outdated:
+            tasks += self.omitted.load(min(self.omitted.outdated, key=slot_order))
+        serving = [*filter(is_target, tasks)]
+        if not any(is_dirty(service, task, self.nodes.get(task.node_id)) for task in serving):
+            return check
+        return replace(check, baseline=build_baseline(service.spec, serving))
 
     def set_desired_state(self, task: Task, state: TaskState) -> None:
         """Plan a change of a task's desired state."""

@@ -38,7 +38,9 @@ from manager.orchestrator.core.handover import (
     list_handovers,
     replace_stop_first,
 )
+from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.readiness import has_only_started
 from manager.orchestrator.core.reload_planning import try_reload
 from manager.orchestrator.core.reload_progress import (
     get_ready_ns,
@@ -60,13 +62,14 @@ from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
-from skep.process.times import from_api_time, to_api_time
+from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 """The status message after a manual rollback. An automatic rollback appends its cause."""
 _ROLLED_BACK_MESSAGE = "update rolled back"
 _BUDGET_REASON = f"{MAX_UNAVAILABLE} allows no more unavailable tasks"
+_MIN_UPTIME_NS = 2 * SECOND_NS
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -306,10 +309,30 @@ def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
 
 def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:
     """Stop old tasks whose replacements are running (`--update-order start-first`)."""
-    for slot in slots.values():
-        if any(task.status.State is TaskState.RUNNING for task in slot.clean):
-            for task in slot.dirty:
-                draft.set_desired_state(task, TaskState.SHUTDOWN)
+    outdated = [slot for slot in slots.values() if slot.dirty]
+    replaced = [
+        slot for slot in outdated if any(t.status.State is TaskState.RUNNING for t in slot.clean)
+    ]
+    are_last = replaced and len(replaced) == len(outdated) and not draft.omitted.outdated
+    if are_last and _is_release_unproven(draft, slots):
+        replaced.remove(max(replaced, key=_has_healthy_old_task))
+    for slot in replaced:
+        for task in slot.dirty:
+            draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _is_release_unproven(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> bool:
+    """Return whether all new tasks have only just started, and so may yet exit at once."""
+    running = [t for s in slots.values() for t in s.clean if t.status.State is TaskState.RUNNING]
+    if draft.omitted.updated or is_rolling_back_immediately(draft.service):
+        return False
+    update = get_running_update(draft.service)
+    monitor_ns = (update.policy if update else draft.get_update_policy()).monitor_ns
+    proven_ns = min(
+        task.running_ns + (monitor_ns if task.attempt else min(monitor_ns, _MIN_UPTIME_NS))
+        for task in running
+    )
+    return all(map(has_only_started, running)) and draft.wait_until(proven_ns)
 
 
 def _stop_tasks_replaced_by_completed(draft: ServiceDraft) -> None:

@@ -13,6 +13,7 @@ from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.types.objects import Driver
+from skep.api.types.readiness import ReadinessCheck
 
 NewId = Callable[[], str]
 """Returns a new, unused id. The caller provides the randomness."""
@@ -42,6 +43,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     defaults_to_start_first:
                          updates are start-first unless the service sets an order.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
+    readiness_check:     how nodes check new tasks (readiness.py); None for no check.
     pinned_task_ids:     the pending tasks whose data pins them to a draining node.
     has_claims:          the service has volume claims, which pin its tasks to their nodes.
     partitioned_nodes:   the nodes whose tasks are currently unreachable from other nodes.
@@ -73,6 +75,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     has_new_defaults: bool = False
     defaults_to_start_first: bool = False
     waits_for_ports: bool = False
+    readiness_check: ReadinessCheck | None = None
     pinned_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False
     partitioned_nodes: PartitionedNodes = NO_PARTITIONED_NODES

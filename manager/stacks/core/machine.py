@@ -17,8 +17,8 @@ While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each ste
 Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
 
 Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
-undo the deploy. Only its own crashes still fail it (rollouts/core/crashes.py). The functions are
-pure: transitions.py performs a transition's side effects.
+undo the deploy. Only its own crashes hold or fail it (readiness.py, rollouts/core/crashes.py).
+The functions are pure: transitions.py performs a transition's side effects.
 """
 
 from __future__ import annotations

@@ -34,6 +34,7 @@ from manager.stacks.core.first_starts import list_spared_services
 from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls
+from manager.stacks.core.readiness import find_readiness_failure, get_probation_ns, list_new_crashes
 from manager.stacks.core.restores import AwaitedDump, find_awaited_dump, list_awaited_dumps
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -213,7 +214,7 @@ def _assess_service(
     if is_changed and (verdict := _assess_later_change(view, revision, service)):
         errors = _describe_errors(view, list_failures(view, revision, service))
         return replace(progress, state=verdict[0], message=verdict[1], errors=errors)
-    if watched.id in revision.ready_ids:
+    if watched.id in revision.ready_ids and not _has_relapsed(view, revision, service):
         return progress
     rollout = view.rollouts.get(service.id)
     if rollout is not None:
@@ -226,6 +227,15 @@ def _assess_service(
             message = message.replace(revision_text, f"{revision_text} of the service", 1)
         return replace(progress, state=_get_rollout_state(rollout), message=message)
     return _assess_tasks(view, revision, service, progress, now_ns)
+
+
+def _has_relapsed(view: View | Transaction, revision: StackRevision, service: Service) -> bool:
+    """Return whether a ready service must be assessed again. A rollout judges crashes itself."""
+    crashes = list_new_crashes(revision, service, list_failures(view, revision, service))
+    # Each relapse restarts the deadline, so their number is limited.
+    return any(
+        t.ended_ns >= revision.progress_ns and t.attempt < MAX_CRASHES for t in crashes
+    ) and not any(active_rollout(view, watched.id) for watched in revision.watched)
 
 
 def _check_crash_loop(
@@ -317,7 +327,17 @@ def _assess_tasks(
     failures = [t for t in list_failures(view, revision, service) if _is_current(view, service, t)]
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
     started = [task for task in up_to_date if _has_succeeded(view, task, revision, now_ns)]
-    monitor_ends_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
+    if fault := find_readiness_failure(view, revision, service, [*failures, *tasks]):
+        errors = _describe_errors(view, failures)
+        return replace(
+            progress, state=ServiceState.FAILED, message=sanitize_line(fault), errors=errors
+        )
+    crashes = list_new_crashes(revision, service, failures)
+    monitor_ends_ns = [
+        get_ready_ns(task) + get_probation_ns(task, crashes) + policy.monitor_ns
+        for task in started
+        if not task.ended_ns
+    ]
     is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
     if len(started) >= wanted and not is_in_monitor_period and not is_updating(service):
         return progress

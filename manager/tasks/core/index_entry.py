@@ -56,6 +56,7 @@ def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
     has_completed = service.job is not None and state is TaskState.COMPLETE
     error = task.status.Err or (get_reload_error(task) if should_run else "")
     node_name = "" if node is None else node.display_name
+    has_port_fault = task.status.Readiness is not None and task.status.Readiness.has_fault
     return TaskEntry(
         slot=task.slot,
         slot_node_id="" if task.slot else task.node_id,
@@ -72,7 +73,8 @@ def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
         is_running=is_latest_run and counts_as_running(task, node),
         is_desired=is_node_up and counts_as_desired(task),
         is_steady=task.desired_state < TaskState.REMOVE and is_steady(task, is_node_up=is_node_up),
-        has_running_error=bool(error) and (state is TaskState.RUNNING or bool(task.ending_task_id)),
+        has_running_error=has_port_fault
+        or (bool(error) and (state is TaskState.RUNNING or bool(task.ending_task_id))),
         restarts=task.attempt if is_wanted and is_latest_run else 0,
         has_recent_crashes=has_recent_crashes(task),
         reservation=get_resources(task)[0] if should_run and is_node_up else _NO_RESOURCES,

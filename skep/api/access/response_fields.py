@@ -377,9 +377,10 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt Message Commit Images", Reason=MESSAGE, Errors=MESSAGE),
         "WatchStatus": classify("StartedAt EndsAt", Reason=MESSAGE),
         "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
-        "StackServiceStatus": classify("Name Image", Message=MESSAGE),
+        "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE),
         "StackStatus": classify("Name"),
     },
+    "skep.api.types.readiness": {"PortReport": classify("Address")},
     "skep.api.types.stats": {
         "BlkioStatEntry": classify("op"),
         "MemoryStats": classify("stats"),

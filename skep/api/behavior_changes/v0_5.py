@@ -376,3 +376,28 @@ UNNAMED_HAZARDS: Final = _corrected(
     "is missing from a plan's hazards",
     "is a hazard",
 )
+READINESS_REQUESTS: Final = _stack_default(
+    "a new task that fails `GET /`, or lacks one of several ports, unlike the old tasks",
+    "replaces them; its node sends no request",
+    "fails the update",
+)
+UNREACHABLE_TASKS: Final = _corrected(
+    "a new task that opens none of the old tasks' ports to clients",
+    "counts as running after at most 30 s",
+    "fails a deploy, a rollout, a start-first update, or the update of a routed service",
+)
+UNREACHABLE_SERVICES: Final = _corrected(
+    "`skep status` with a task that does not answer on its published or routed ports",
+    "finds nothing",
+    "reports `not-answering`",
+)
+CHANGED_TARGET_PORTS: Final = _corrected(
+    "a changed target of a published port, or a changed `skep.http.port`",
+    "applies at once, also to tasks that do not listen there",
+    "applies once half of the tasks listen there",
+)
+CRASHES_DURING_DEPLOYS: Final = _corrected(
+    "a new task that crashes after its monitor period, while the deploy still runs",
+    "may leave its service `ready`",
+    "holds the deploy until a replacement has run for longer",
+)

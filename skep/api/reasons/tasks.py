@@ -28,6 +28,8 @@ class TaskReason(StrEnum):
     """The task still runs, but will be stopped."""
     UNHEALTHY = auto()
     """The task fails its health check, or has ended for that reason."""
+    NOT_READY = auto()
+    """The task was stopped, because it did not answer as the old tasks do."""
     LEASE_EXPIRING = auto()
     CREDENTIALS_EXPIRED = auto()
     OUT_OF_MEMORY = auto()
@@ -52,6 +54,7 @@ parse_task_error: Final = create_parser(
         TaskReason.COMMAND_NOT_FOUND: "not found|no such file",
         TaskReason.FAILS_HEALTH_CHECK: r"\Aunhealthy container\Z",
         TaskReason.UNHEALTHY: "unhealthy container",
+        TaskReason.NOT_READY: r"\Atask: not ready",
         TaskReason.CREDENTIALS_EXPIRED: "the credentials have expired",
         TaskReason.OUT_OF_MEMORY: "out of memory",
         TaskReason.NODE_RESTARTED: r"the container ended while its node's daemon was down\Z",

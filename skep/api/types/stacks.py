@@ -406,6 +406,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     """A service of a stack. State is null unless a deploy in progress has changed the service.
 
     For a job, DesiredTasks equals RunningTasks, so that an idle job does not look like an outage.
+    Unproven says why a deployed service may be unreachable; it is empty when listing stacks.
     """
 
     Name: str
@@ -414,6 +415,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     DesiredTasks: int
     State: ServiceState | None = None
     Message: str = ""
+    Unproven: str = ""
 
 
 class StackStatus(Struct, frozen=True, kw_only=True):

@@ -17,6 +17,7 @@ from skep.api.types.objects import (
     always_null,
     empty_labels,
 )
+from skep.api.types.readiness import ReadinessReport
 from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.process.times import ZERO_TIME
 
@@ -168,6 +169,9 @@ OUT_OF_MEMORY = "out of memory"
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
+NOT_READY_PREFIX = "task: not ready"
+"""Prefix of the error of a task that did not answer as the old tasks do."""
+
 PULL_STALLED_PREFIX = "waits for its image: the registry"
 """Prefix of the error of a task whose image pull has stalled."""
 
@@ -211,6 +215,8 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     Reload: ReloadStatus | None = None
     UnnamedVolumes: list[str] | None = None
     """The names of the container's anonymous volumes, if they carry over to the next task."""
+    Readiness: ReadinessReport | None = None
+    """The node's report on the task's ports. Only managers see it: the API omits it."""
 
 
 class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -1,6 +1,7 @@
 """A canary that refuses connections is aborted automatically, without Prometheus.
 
 The bad version listens only on loopback: its health check passes, but clients are refused.
+The readiness check is off, since it would keep all connections from such a task.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ def create_web(manager: Host) -> None:
     label_flags = [arg for label in LABELS for arg in ("--label", f"skep.rollout.{label}")]
     create_service(
         manager, "web", "--replicas", "4", "--network", "front", "-p", f"{PORT}:80", *HEALTH_CHECK,
-        *label_flags, "-e", f"AT={ALL_INTERFACES}", *SERVER,
+        *label_flags, "--label", "skep.readiness=off", "-e", f"AT={ALL_INTERFACES}", *SERVER,
     )  # fmt: skip
     wait_for_tasks(manager, "web", 4)
 

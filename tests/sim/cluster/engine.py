@@ -2,6 +2,7 @@
 
 An image's name and a container's arguments choose its behaviour: `missing` cannot be pulled,
 `crashing` fails after a second, `sleep N` ends with 0, and any other container runs until it stops.
+The variables EXITS_AFTER and EXIT_CODE end it too; probes.py lists the variables for its ports.
 """
 
 from __future__ import annotations
@@ -40,6 +41,8 @@ class Container:
 
     spec: TaskContainer
     is_running: bool = False
+    started_s: float = 0
+    requests: int = 0
     is_healthy: bool = False
     was_stopped: bool = False
     exit: ExitStatus | None = None
@@ -51,6 +54,10 @@ class Container:
     @property
     def image(self) -> str:
         return self.spec.request.Image
+
+    @property
+    def variables(self) -> dict[str, str]:
+        return dict(entry.partition("=")[::2] for entry in self.spec.request.Env or ())
 
     @property
     def service(self) -> str:
@@ -193,7 +200,11 @@ class SimulatedEngine:
             self.writers.put(container.writer)
         request = container.spec.request
         container.is_running, container.is_healthy = True, not request.Healthcheck
-        if container.image.startswith(CRASHING):
+        container.started_s = asyncio.get_running_loop().time()
+        if lifetime_s := container.variables.get("EXITS_AFTER"):
+            code = int(container.variables.get("EXIT_CODE", 1))
+            self._kernel.call_later(float(lifetime_s), self.end, container, code)
+        elif container.image.startswith(CRASHING):
             self._kernel.call_later(_CRASH_S, self.end, container, 1)
         elif request.Cmd and request.Cmd[0] == "sleep":
             self._kernel.call_later(float(request.Cmd[1]), self.end, container, 0)
@@ -216,9 +227,6 @@ class SimulatedEngine:
         container = self._get(container_id)
         await self._changed.wait_for(lambda: container.is_healthy or not container.is_running)
         return True
-
-    async def wait_listening(self, *_arguments) -> None:
-        pass
 
     async def wait_unhealthy(self, _container_id: str) -> None:
         await asyncio.get_running_loop().create_future()

@@ -39,6 +39,7 @@ from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_sockets import FakeTaskSockets
 from tests.sim.cluster.data_steps import DataNode
 from tests.sim.cluster.disk import DiskState
+from tests.sim.cluster.probes import SimulatedProbes
 
 if TYPE_CHECKING:
     from tests.sim.cluster.machine import Machine
@@ -99,6 +100,7 @@ def _create_inventory(context: NodeContext, machine: Machine) -> Hooks:
 def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
     env = WorkerEnv(
         executor=machine.engine,
+        probes=SimulatedProbes(machine.engine),
         files=machine.task_files,
         credential_files=machine.credential_files,
         sockets=FakeTaskSockets(),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.overlay.core.state import AppliedUpdates
-from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
+from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from tests.fakes.overlay_plane import FakeOverlayPlane
 
 
@@ -25,6 +25,11 @@ class SimulatedPlane(FakeOverlayPlane):
             for task_id, weight in service.targets.items()
             if weight
         }
+
+    def find_service(self, port: int) -> OverlayService:
+        """Return the service that has a published port."""
+        services = (s for network in self._state.to_update().networks for s in network.services)
+        return next(s for s in services if any(p.PublishedPort == port for p in s.ports))
 
     def list_shared_networks(self, node_id: str) -> tuple[str, ...]:
         """Return the networks on which this machine knows an endpoint of another node."""

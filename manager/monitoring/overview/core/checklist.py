@@ -33,6 +33,7 @@ from manager.monitoring.overview.core.machines import check_joins, check_removal
 from manager.monitoring.overview.core.manager_disks import check_manager_disks
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.observations import Observations
+from manager.monitoring.overview.core.ports import check_ports
 from manager.monitoring.overview.core.recent_changes import RecentChanges
 from manager.monitoring.overview.core.running_tasks import (
     TaskProblems,
@@ -55,6 +56,7 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.trust.core.findings import check_trust
 from manager.wireguard.core.findings import check_wireguard
+from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.overview import Finding
@@ -177,7 +179,12 @@ def _check_service(
     if task_problems:
         yield from check_task_problems(reporter, task_problems)
     yield from check_traffic(reporter, observed.traffic_problems.get(service.id, ()))
-    if slot_counts is None or slot_counts.has_running_errors:
+    has_errors = slot_counts is None or slot_counts.has_running_errors
+    # A route's port can change without any change of the tasks.
+    if has_errors or HTTP_TARGET_PORT.is_set(service.spec.Labels):
+        has_problem = bool(observed.traffic_problems.get(service.id))
+        yield from check_ports(reporter, summaries, has_traffic_problem=has_problem)
+    if has_errors:
         yield from summaries.compute("credentials", service, check_credentials)
     yield from check_socket(view, service)
     yield from check_maintenance(service)

@@ -31,6 +31,7 @@ from skep.api.types.tasks import RestartCondition
 SCHEDULES: Final = Topic("scheduled jobs", "reference/services.md#jobs", "skep.schedule.")
 DEPENDENCIES: Final = Topic("dependencies between services", "reference/services.md#dependencies")
 LIFE_CYCLE: Final = Topic("services that may end", "reference/compose-files.md#life-cycle")
+READINESS_CHECKS: Final = Topic("readiness checks", "reference/readiness.md")
 STOP_DELAYS: Final = Topic("delayed stops", "reference/proxies.md")
 MAINTENANCE: Final = Topic("drain settings", "reference/maintenance.md")
 REBALANCING: Final = Topic(
@@ -51,6 +52,14 @@ class OverlapPolicy(StrEnum):
     SKIP = "skip"
     WAIT = "wait"
     REPLACE = "replace"
+
+
+class ReadinessMode(StrEnum):
+    """The evidence that a new task must give before it replaces an old task."""
+
+    ANSWER = "answer"
+    LISTEN = "listen"
+    OFF = "off"
 
 
 class Condition(StrEnum):
@@ -194,6 +203,16 @@ MAY_EXIT: Final = Label(
     ),
     is_raw=True,
     help="Treats a task that exits with 0 and is not restarted as complete, as Compose does.",
+)
+READINESS: Final = Label(
+    name="skep.readiness",
+    type=choice(ReadinessMode),
+    topic=READINESS_CHECKS,
+    since="0.5.0",
+    access=Access.USER,
+    default_note="`answer` in a stack with the defaults 0.5.0",
+    help="Whether a new task must `listen` where the old tasks do, or also `answer` a request on "
+    "its web ports. With `off`, its ports fail no update and cause no finding.",
 )
 STOP_DELAY: Final = Label(
     name="skep.stop-delay",

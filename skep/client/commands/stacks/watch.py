@@ -76,6 +76,8 @@ def watch_deploy(
         print_error("\n".join(watch.result))
     elif not args.quiet and not args.format:
         print_lines(watch.result)
+        for warning in watch.warnings:
+            print_error(warning)
     return exit_code
 
 
@@ -89,6 +91,7 @@ class _DeployWatch:
         self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
     ) -> None:
         self.result: list[str] = []
+        self.warnings: list[str] = []
         self.until_stable: bool = getattr(args, "until_stable", False)
         self._api = api
         self._stack = stack
@@ -126,6 +129,11 @@ class _DeployWatch:
         summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is not None:
+            self.warnings = [
+                f"Warning: service {service.Name} runs, but may be unreachable: {service.Unproven}"
+                for service in status.Services
+                if service.Unproven
+            ]
             errors = [revision.Reason, *revision.Errors]
             is_pull_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
             self.result = [*summary, *hints, *([_AUTH_HINT] if is_pull_denied else [])]

@@ -24,7 +24,6 @@ from skep.api.types.overlay import OverlayUpdate
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import (
     NODE_RESTARTED,
-    PORT_TIMEOUT_LABEL,
     UNHEALTHY,
     TaskSpec,
     TaskState,
@@ -463,30 +462,6 @@ async def test_task_that_may_exit_fails_if_a_user_stopped_it(
 
     await step_until(lambda: harness.records.tasks["t"].status.State > TaskState.RUNNING)
     assert harness.records.tasks["t"].status.State is state
-
-
-async def test_new_task_of_a_rollout_is_starting_until_it_listens(harness: WorkerHarness) -> None:
-    ports = [PortConfig(TargetPort=80, Protocol="tcp"), PortConfig(TargetPort=53, Protocol="udp")]
-    harness.assign(replace(TASK, ServiceLabels={PORT_TIMEOUT_LABEL: "30s"}, Ports=ports))
-    await harness.reported(TaskState.STARTING)
-    await step_until(lambda: harness.container.awaited_ports == ({80}, 30))
-
-    harness.container.listens.set()
-
-    await harness.reported(TaskState.RUNNING)
-
-
-async def test_http_task_is_starting_until_it_listens_on_its_http_port(
-    harness: WorkerHarness,
-) -> None:
-    ports = [PortConfig(TargetPort=9000, Protocol="tcp")]
-    harness.assign(replace(TASK, ServiceLabels={"skep.http.port": '"8080"'}, Ports=ports))
-    await harness.reported(TaskState.STARTING)
-    await step_until(lambda: harness.container.awaited_ports == ({8080}, 30))
-
-    harness.container.listens.set()
-
-    await harness.reported(TaskState.RUNNING)
 
 
 async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:

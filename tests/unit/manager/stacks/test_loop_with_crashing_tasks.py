@@ -136,9 +136,21 @@ def test_loop_of_an_earlier_release_does_not_fail_a_deploy(looping: Shop) -> Non
 def test_crashes_for_lack_of_another_service_do_not_fail_the_deploy(shop: Shop) -> None:
     plan_exit(shop, 12)
 
+    shop.start(stack(service("worker", SLOW, ONE), service("setup", mode=job(1, 30))))
+    shop.wait(5)
+    while get_worker(shop).attempt <= 3:
+        shop.wait(1)
+    plan_exit(shop, 10_000)
+
+    assert shop.settle() is DeployState.DEPLOYED
+
+
+def test_crashes_that_outlast_the_start_of_other_services_fail_the_deploy(shop: Shop) -> None:
+    plan_exit(shop, 12)
+
     state = shop.deploy(stack(service("worker", SLOW, ONE), service("setup", mode=job(1, 30))))
 
-    assert (state, get_worker(shop).attempt > 3) == (DeployState.DEPLOYED, True)
+    assert state is DeployState.ROLLED_BACK
 
 
 def test_failed_deploy_names_the_node_with_the_full_disk(shop: Shop) -> None:

@@ -11,8 +11,10 @@ from manager.dispatcher.core.statuses import (
     InvalidReportedState,
     apply_report,
     check_report,
+    limit_readiness,
 )
 from manager.state.objects.task import Task
+from skep.api.types.readiness import MAX_PORTS, ReadinessReport
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
 
@@ -89,3 +91,10 @@ def test_end_time_comes_from_the_manager_clock() -> None:
     ended = apply_report(task(S.RUNNING), "n1", TaskStatus(State=S.FAILED), NOW_NS)
 
     assert ended.ended_ns == NOW_NS
+
+
+def test_report_on_ports_is_bounded_and_needs_schema_5() -> None:
+    reported = TaskStatus(Readiness=ReadinessReport(OtherPorts=tuple(range(1000))))
+
+    assert limit_readiness(reported, 4) == TaskStatus()
+    assert len(limit_readiness(reported, 5).Readiness.OtherPorts) == MAX_PORTS

@@ -1,0 +1,92 @@
+"""Examine the ports of a task's container from the node."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final, Protocol
+
+from msgspec import Struct
+
+from agent.executor.core.connections import parse_exposed_tcp_ports
+from engine.containers.core.health import build_probe
+from engine.containers.env import ContainersEnv
+from skep.api.errors import Internal
+from skep.api.types.readiness import TcpListener
+
+_STATUS_LINE_BYTES: Final = len("HTTP/1.1 200")
+_MAX_BODY_READS, _READ_BYTES, _BODY_TIMEOUT_S = 16, 1 << 16, 0.05
+
+
+class ProbedContainer(Struct, frozen=True, kw_only=True):
+    """The settings of a container that decide how it is probed, including its image's."""
+
+    image: str = ""
+    command: tuple[str, ...] = ()
+    exposed_ports: frozenset[int] = frozenset()
+    has_health_check: bool = False
+    uses_host_network: bool = False
+
+
+class PortProbes(Protocol):
+    """Examines containers' ports. Any method may raise a SkepError, such as NoSuchContainer."""
+
+    def describe(self, container_id: str) -> ProbedContainer:
+        """Return the settings of a container that has been started."""
+
+    async def list_listeners(self, container_id: str) -> list[TcpListener] | None:
+        """Return the container's listening sockets; None if it has exited."""
+
+    async def send(self, container_id: str, port: int, request: bytes) -> bytes:
+        """Send a request, and return the start of the response; b"" if the connection fails."""
+
+
+class EngineProbes:
+    """Implements `PortProbes`."""
+
+    def __init__(self, env: ContainersEnv) -> None:
+        self._env = env
+
+    def describe(self, container_id: str) -> ProbedContainer:
+        """Return the settings of a container that has been started."""
+        record = self._env.store.resolve(container_id)
+        config = record.config
+        return ProbedContainer(
+            image=config.Image,
+            command=(*(config.Entrypoint or ()), *(config.Cmd or ())),
+            exposed_ports=frozenset(parse_exposed_tcp_ports(config.ExposedPorts or {})),
+            has_health_check=build_probe(config) is not None,
+            uses_host_network=record.host_config.NetworkMode == "host",
+        )
+
+    async def list_listeners(self, container_id: str) -> list[TcpListener] | None:
+        """Return the container's listening sockets; None if it has exited."""
+        record = self._env.store.resolve(container_id)
+        if not record.state.has_process:
+            return None
+        try:
+            return await self._env.networks.links.list_listeners(record.sandbox_key)
+        except OSError as error:
+            raise Internal(f"cannot list the ports of {record.name}: {error}") from error
+
+    async def send(self, container_id: str, port: int, request: bytes) -> bytes:
+        """Send a request, and return the start of the response; b"" if the connection fails."""
+        namespace_path = self._env.store.resolve(container_id).sandbox_key
+        if not namespace_path:  # the request would go to a program of the host
+            return b""
+        loop, response = asyncio.get_running_loop(), b""
+        with (
+            suppress(OSError),
+            await self._env.networks.links.connect_loopback(namespace_path, port) as connection,
+        ):
+            await loop.sock_sendall(connection, request)
+            while len(response) < _STATUS_LINE_BYTES and (
+                data := await loop.sock_recv(connection, _READ_BYTES)
+            ):
+                response += data
+            # Closing with unread data resets the connection, which many servers log as an error.
+            async with asyncio.timeout(_BODY_TIMEOUT_S):
+                for _ in range(_MAX_BODY_READS):
+                    if not await loop.sock_recv(connection, _READ_BYTES):
+                        break
+        return response

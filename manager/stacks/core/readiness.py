@@ -1,0 +1,120 @@
+"""Judge a deployed service by its tasks' ports, and by its crashes since the deploy began."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from manager.dispatcher.core.port_moves import find_former_ports
+from manager.orchestrator.core.crash_loops import summarize_error
+from manager.orchestrator.core.dirty import is_dirty
+from manager.orchestrator.core.draft import get_slot_key
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.task import Task
+from manager.state.queries.node_status import get_node_name
+from manager.state.queries.targets import is_target
+from skep.api.labels.guards import list_ports
+from skep.api.labels.table.services import READINESS, ReadinessMode
+from skep.api.readiness import describe_fault, list_client_ports
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.readiness import PortReport, PortState
+from skep.api.types.stacks import DeployState
+from skep.api.types.tasks import TaskState
+from skep.api.wire_version import supported_version
+from skep.process.times import MINUTE_NS
+
+_REPORTING_WIRE_VERSION: Final = 4
+
+
+def find_readiness_failure(
+    view: View | Transaction, revision: StackRevision, service: Service, tasks: Sequence[Task]
+) -> str:
+    """Return why a service's current tasks cannot take its traffic; "" if no reason is known."""
+    if revision.state is DeployState.ROLLING_BACK:
+        return ""
+    for task in tasks:
+        is_new, report = task.meta.created_ns >= revision.meta.created_ns, task.status.Readiness
+        if is_new and TaskReason.NOT_READY in task.reasons:
+            fault = task.status.Err
+        elif (
+            report
+            and is_target(task)
+            and (ports := find_former_ports(service, task, is_ingress=False))
+        ):
+            fault = f"it {describe_fault(report, min(ports))}"
+        else:
+            continue
+        if not is_dirty(service, task, view.nodes.get(task.node_id)):
+            return fault
+    return ""
+
+
+def list_new_crashes(
+    revision: StackRevision, service: Service, failures: Sequence[Task]
+) -> list[Task]:
+    """Return the deploy's own tasks that have run and crashed, unless the old tasks did so too."""
+    if service.job is not None or revision.state is DeployState.ROLLING_BACK:
+        return []
+    known_errors = revision.known_failures.get(service.spec.Name, ())
+    return [
+        task
+        for task in failures
+        if task.status.State is TaskState.FAILED
+        and task.running_ns >= revision.meta.created_ns
+        and task.spec == service.spec.TaskTemplate
+        and summarize_error(task) not in known_errors
+    ]
+
+
+def get_probation_ns(task: Task, crashes: Sequence[Task]) -> int:
+    """Return how long a task must run to outlast the crashed tasks of its slot, up to a minute."""
+    runs_ns = (t.ended_ns - t.running_ns for t in crashes if get_slot_key(t) == get_slot_key(task))
+    return min(max(runs_ns, default=0), MINUTE_NS)
+
+
+def iter_port_faults(view: View, service: Service) -> Iterator[tuple[Task, PortReport, str]]:
+    """Yield each task that gets traffic and has a fault, with the port and a description."""
+    ports = _list_judged_ports(service)
+    ignores_requests = READINESS.read(service.spec.Labels) is ReadinessMode.LISTEN
+    has_udp = any(port.Protocol not in ("", "tcp") for port in list_ports(service.spec))
+    for task in view.tasks.by(service=service.id) if ports else ():
+        report = task.status.Readiness
+        if report is None or not is_target(task):
+            continue
+        if task.endpoint.Ports != service.endpoint.Ports:
+            continue  # an update replaces it
+        states = [*map(report.get_port, ports)]
+        # Many files publish optional ports, such as a debugger's.
+        is_in_use = has_udp or any(port.State.is_open for port in states)
+        is_optional = is_in_use and not find_former_ports(service, task)
+        for port in states:
+            if (is_optional and port.State is PortState.CLOSED) or (
+                ignores_requests and port.State >= PortState.SILENT
+            ):
+                continue
+            if port.State.is_fault:
+                yield task, port, describe_fault(report, port.Port)
+                break
+
+
+def describe_unproven(view: View, service: Service) -> str:
+    """Return why a deployed service may be unreachable; "" if there is no doubt."""
+    for _, _, fault in iter_port_faults(view, service):
+        return f"it {fault}"
+    for task in view.tasks.by(service=service.id) if _list_judged_ports(service) else ():
+        node = view.nodes.get(task.node_id)
+        if task.status.Readiness is not None or node is None or not is_target(task):
+            continue
+        if supported_version(node.description) < _REPORTING_WIRE_VERSION:
+            return f"{get_node_name(view, node.id)} is too old to check its ports"
+        return "its node has not seen it answer"
+    return ""
+
+
+def _list_judged_ports(service: Service) -> list[int]:
+    spec = service.spec
+    is_judged = service.job is None and READINESS.read(spec.Labels) is not ReadinessMode.OFF
+    return list_client_ports(spec.Labels, list_ports(spec)) if is_judged else []

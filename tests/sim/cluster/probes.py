@@ -1,0 +1,58 @@
+"""The ports of simulated containers, which their variables choose.
+
+BIND:          the listeners, such as `127.0.0.1:80 0.0.0.0:81`; by default its published ports.
+OPENS_AFTER:   the seconds until it listens.
+LOADS_AFTER:   the seconds until it answers requests.
+STATUS:        the status of its responses.
+"""
+
+import asyncio
+
+from agent.readiness.probes import ProbedContainer
+from skep.api.errors import NoSuchContainer
+from skep.api.types.readiness import TcpListener
+from tests.sim.cluster.engine import Container, SimulatedEngine
+
+
+def get_wait_s(container: Container, variable: str) -> float:
+    due_s = container.started_s + float(container.variables.get(variable, 0))
+    return max(due_s - asyncio.get_running_loop().time(), 0)
+
+
+def list_listeners(container: Container) -> list[TcpListener]:
+    default = " ".join(f"0.0.0.0:{port.TargetPort}" for port in container.spec.ports)
+    binds = (bind.split(":") for bind in container.variables.get("BIND", default).split())
+    is_open = not get_wait_s(container, "OPENS_AFTER")
+    return [TcpListener(address, int(port)) for address, port in binds if is_open]
+
+
+class SimulatedProbes:
+    """Implements `PortProbes`."""
+
+    def __init__(self, engine: SimulatedEngine) -> None:
+        self._engine = engine
+
+    def describe(self, container_id: str) -> ProbedContainer:
+        request = self._get(container_id).spec.request
+        return ProbedContainer(
+            image=request.Image,
+            command=tuple(request.Cmd or ()),
+            has_health_check=bool(request.Healthcheck),
+            uses_host_network=request.HostConfig.NetworkMode == "host",
+        )
+
+    async def list_listeners(self, container_id: str) -> list[TcpListener] | None:
+        container = self._get(container_id)
+        return list_listeners(container) if container.is_running else None
+
+    async def send(self, container_id: str, _port: int, _request: bytes) -> bytes:
+        container = self._get(container_id)
+        container.requests += 1
+        await asyncio.sleep(get_wait_s(container, "LOADS_AFTER"))
+        status = container.variables.get("STATUS", "200")
+        return f"HTTP/1.1 {status}".encode() if container.is_running else b""
+
+    def _get(self, container_id: str) -> Container:
+        if container_id not in self._engine.containers:
+            raise NoSuchContainer(container_id)
+        return self._engine.containers[container_id]

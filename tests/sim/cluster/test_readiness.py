@@ -1,0 +1,252 @@
+"""A release replaces the old one only once it answers."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+
+from skep.api.types.readiness import TcpListener
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from tests.sim.cluster.engine import CRASHING
+from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.probes import get_wait_s, list_listeners
+from tests.sim.cluster.test_services import create, read_update_state, update
+
+PUBLISHED = 8080
+LOOPBACK = "127.0.0.1:8000"
+CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "50:5s,100"}
+
+
+def build_service(name="web", ports=(8000,), replicas=1, labels=(), order="", container=(), **env):
+    variables = [f"{key}={value}" for key, value in ({"BIND": "0.0.0.0:8000"} | env).items()]
+    published = [{"TargetPort": p, "PublishedPort": n} for n, p in enumerate(ports, PUBLISHED)]
+    return {
+        "Name": f"site_{name}",
+        "Labels": {NAMESPACE_LABEL: "site", **dict(labels)},
+        "Mode": {"Replicated": {"Replicas": replicas}},
+        "TaskTemplate": {"ContainerSpec": {"Image": "app:1", "Env": variables, **dict(container)}},
+        "EndpointSpec": {"Ports": published},
+        "UpdateConfig": {"Parallelism": 1, "Order": order},
+    }
+
+
+async def deploy(cluster, *others, defaults="0.5.0", **web):
+    """Deploy the stack, and return the reason of its failure, or ""."""
+    spec = {"Name": "site", "Services": [build_service(**web), *others]}
+    body = {"Spec": spec, "Defaults": defaults, "Deadline": 100 * 10**9}
+    await cluster.request("POST", "/stacks/site/deploy", body)
+    while True:
+        await asyncio.sleep(1)
+        revision = (await cluster.request("GET", "/stacks/site"))["Revision"]
+        if DeployState(revision["State"]).is_final:
+            assert revision["State"] in ("deployed", "rolled_back"), revision
+            return revision.get("Reason", "")
+
+
+def is_served(cluster):
+    """Return whether each request to the published port would get a good answer at once."""
+    service = cluster.leader.plane.find_service(PUBLISHED)
+    answering = {
+        container.task_id
+        for _, container in cluster.list_running()
+        if TcpListener("0.0.0.0", service.ports[0].TargetPort) in list_listeners(container)
+        and not get_wait_s(container, "LOADS_AFTER")
+        and "STATUS" not in container.variables
+    }
+    return set() < cluster.leader.plane.list_targets(PUBLISHED) <= answering
+
+
+@asynccontextmanager
+async def without_outage(cluster):
+    results = set()
+
+    async def sample():
+        while True:
+            results.add(is_served(cluster))
+            await asyncio.sleep(0.1)
+
+    sampler = asyncio.create_task(sample())
+    yield
+    assert sampler.cancel()
+    assert results == {True}
+
+
+async def list_findings(cluster):
+    findings = (await cluster.read_overview()).Problems
+    return [(f.Level, f.Message) for f in findings if f.Reason == "not-answering"]
+
+
+@pytest.mark.parametrize(
+    ("both", "mistake", "cause"),
+    [
+        ({}, {"BIND": LOOPBACK}, "site_web listens on 127.0.0.1:8000 only"),
+        ({}, {"BIND": LOOPBACK, "replicas": 3}, "127.0.0.1:8000 only"),
+        ({"defaults": "0.4.0"}, {"BIND": LOOPBACK}, "127.0.0.1:8000 only"),
+        ({"labels": CANARY}, {"BIND": LOOPBACK}, "127.0.0.1:8000 only"),
+        ({"container": {"Healthcheck": {"Test": ["CMD", "true"]}}}, {"BIND": LOOPBACK}, "only"),
+        ({}, {"BIND": "0.0.0.0:9000"}, "listens on port 9000, but not on port 8000"),
+        ({}, {"ports": [80]}, "listens on port 8000, but not on port 80"),
+        ({}, {"BIND": ""}, "does not listen on port 8000"),
+        ({}, {"BIND": "", "EXITS_AFTER": 50}, "non-zero exit (1)"),
+        ({}, {"BIND": "", "EXITS_AFTER": 1, "EXIT_CODE": 0}, "exited before it answered"),
+        ({}, {"LOADS_AFTER": 16, "EXITS_AFTER": 15}, "non-zero exit (1)"),
+        ({}, {"LOADS_AFTER": 1000}, "does not answer GET /"),
+        ({}, {"STATUS": 500}, "with the status 500"),
+    ],
+)
+@simulated(managers=1)
+async def test_bad_release_fails_while_the_old_release_serves(cluster, both, mistake, cause):
+    await deploy(cluster, **both)
+
+    async with without_outage(cluster):
+        assert cause in await deploy(cluster, **both, **mistake)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ({}, {"OPENS_AFTER": 70}),
+        ({}, {"LOADS_AFTER": 40}),
+        ({"replicas": 3}, {"ports": [9000], "BIND": "0.0.0.0:9000", "OPENS_AFTER": 3}),
+        ({"ports": [8000, 5678]}, {"VERSION": 2}),
+        (
+            {"ports": [8000, 5678], "BIND": "0.0.0.0:8000 0.0.0.0:5678", "defaults": "0.4.0"},
+            {"BIND": "0.0.0.0:8000"},
+        ),
+    ],
+    ids=["late port", "slow import", "moved port", "unused port", "closed port with old defaults"],
+)
+@simulated(managers=1)
+async def test_good_release_gets_traffic_once_it_answers(cluster, old, new):
+    await deploy(cluster, **old)
+
+    async with without_outage(cluster):
+        assert await deploy(cluster, **old | new) == ""
+    assert await list_findings(cluster) == []
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"labels": {"skep.http.port": "8000"}, "ports": [9000]}, {"labels": CANARY}],
+    ids=["route", "canary"],
+)
+@simulated(managers=1)
+async def test_task_without_baseline_is_starting_until_it_listens(cluster, options):
+    await deploy(
+        cluster, **options, BIND="", defaults="0.3.0", replicas=int("ports" not in options)
+    )
+    deploying = asyncio.create_task(deploy(cluster, **options, OPENS_AFTER=15, defaults="0.3.0"))
+
+    async def read_state():
+        tasks = await cluster.request("GET", "/tasks")
+        return max(tasks, key=lambda task: task["CreatedAt"])["Status"]["State"]
+
+    await asyncio.sleep(12)
+    assert await read_state() == "starting"
+    await asyncio.sleep(10)
+    assert await read_state() == "running"
+    deploying.cancel()
+
+
+@simulated(managers=1)
+async def test_wrong_http_port_fails_the_deploy_without_replacing_tasks(cluster):
+    await deploy(cluster, labels={"skep.http.port": "8000"})
+    before = cluster.list_running()
+
+    reason = await deploy(cluster, labels={"skep.http.port": "80"})
+
+    assert reason == "service site_web: it listens on port 8000, but not on port 80"
+    assert cluster.list_running() == before
+
+
+@simulated(managers=1)
+async def test_web_server_behind_a_proxy_must_keep_listening(cluster):
+    web = {"ports": [], "container": {"Args": ["gunicorn", "app"]}}
+    await deploy(cluster, **web)
+
+    assert await deploy(cluster, **web, BIND="0.0.0.0:9000") == ""
+    assert "127.0.0.1:8000 only" in await deploy(cluster, **web, BIND=LOOPBACK)
+
+
+@simulated(managers=1)
+async def test_stop_first_service_is_rolled_back(cluster):
+    await deploy(cluster, order="stop-first")
+
+    assert "status 500" in await deploy(cluster, order="stop-first", STATUS=500)
+    assert is_served(cluster)
+
+
+@simulated(managers=1)
+async def test_restart_outside_a_deploy_is_reported_but_not_stopped(
+    cluster,
+):
+    await deploy(cluster)
+    await deploy(cluster, VERSION=2)
+    ((machine, old),) = cluster.list_running()
+    machine.engine.end(old, 1)
+    await asyncio.sleep(4)
+    restarted = [*machine.engine.containers.values()][-1]
+    restarted.spec.request.Env.append("STATUS=500")
+
+    await asyncio.sleep(90)
+
+    assert cluster.list_running() == [(machine, restarted)]
+    message = "task site_web.1 answers GET / on port 8000 with the status 500"
+    assert await list_findings(cluster) == [("warning", message)]
+
+
+@simulated(managers=1)
+async def test_first_deploy_and_status_name_an_unreachable_service(cluster):
+    fault = "listens on 127.0.0.1:8000 only: bind it to 0.0.0.0"
+
+    assert await deploy(cluster, BIND=LOOPBACK) == ""
+
+    (service,) = (await cluster.request("GET", "/stacks/site"))["Services"]
+    assert service["Unproven"] == f"it {fault}"
+    assert await list_findings(cluster) == [("error", f"task site_web.1 {fault}")]
+
+
+@simulated(managers=1)
+async def test_label_switches_the_check_off(cluster):
+    await deploy(cluster)
+
+    assert await deploy(cluster, BIND=LOOPBACK, labels={"skep.readiness": "off"}) == ""
+    assert await list_findings(cluster) == []
+
+
+@pytest.mark.parametrize(
+    ("options", "requests"),
+    [
+        ({}, 1),
+        ({"STATUS": "of another protocol"}, 1),
+        ({"ports": [25], "BIND": "0.0.0.0:25"}, 0),
+        ({"container": {"Args": ["redis-server"]}}, 0),
+        ({"defaults": "0.4.0"}, 0),
+        ({"labels": {"skep.readiness": "listen"}}, 0),
+    ],
+)
+@simulated(managers=1)
+async def test_only_web_ports_get_a_request(cluster, options, requests):
+    await deploy(cluster, **options)
+    await asyncio.sleep(35)
+
+    assert [container.requests for _, container in cluster.list_running()] == [requests]
+
+
+@simulated(managers=1)
+async def test_crash_after_the_monitor_period_fails_a_deploy_that_still_runs(cluster):
+    await deploy(cluster, build_service("worker", ports=[]))
+
+    worker = build_service("worker", ports=[], EXITS_AFTER=12)
+    assert "site_worker: its tasks keep failing" in await deploy(cluster, worker, OPENS_AFTER=12)
+
+
+@simulated(managers=1)
+async def test_start_first_keeps_the_old_task_if_the_release_exits_at_once(cluster):
+    await create(cluster, "worker", 1, update={"Parallelism": 1, "Order": "start-first"})
+    ((_, old),) = cluster.list_running()
+
+    await update(cluster, "worker", CRASHING)
+    await asyncio.sleep(30)
+
+    assert (await read_update_state(cluster, "worker"), old.is_running) == ("paused", True)
