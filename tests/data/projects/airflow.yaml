@@ -11,7 +11,7 @@ x-server: &server
   healthcheck: &check {test: [CMD, healthy], interval: 30s, retries: 5, start_period: 30s}
   depends_on: {<<: *stores, airflow-init: {condition: service_completed_successfully}}
 services:
-  postgres: {image: $HUB/postgres:$TAG, restart: always, healthcheck: *check, volumes: ["rows:/var/lib/postgresql/data"]}
+  postgres: {image: $HUB/postgres:$TAG, restart: always, healthcheck: *check, volumes: ["airflow-rows:/var/lib/postgresql/data"]}
   redis: {image: $HUB/redis:$TAG, restart: always, healthcheck: *check, expose: [6379]}
   airflow-webserver: {<<: *server, ports: ["8135:8000"]}
   airflow-scheduler: *server
@@ -25,7 +25,7 @@ services:
     volumes: ["${PROJECT:-.}:/sources"]
   airflow-cli: {<<: *common, profiles: [debug]}
   flower: {<<: *server, profiles: [flower], ports: ["8136:8000"]}
-volumes: {rows: }
+volumes: {airflow-rows: }
 ---
 ends: {airflow-init: project/logs/init.runs}
 plan: [". is not sent to the nodes, because tasks may write to it", mount only the files and folders in it]

@@ -4,10 +4,10 @@ services:
     image: $HUB/postgres:$TAG
     restart: unless-stopped
     healthcheck: &check {test: [CMD-SHELL, "healthy $${POSTGRES_USER}"], start_period: 20s, interval: 30s}
-    volumes: ["rows:/var/lib/postgresql/data"]
+    volumes: ["authentik-rows:/var/lib/postgresql/data"]
     environment: {POSTGRES_PASSWORD: "${DB_PASSWORD:?set it}", POSTGRES_USER: "${DB_USER:-login}"}
     env_file: [.env]
-  redis: {image: $HUB/redis:$TAG, command: --save 60 1, restart: unless-stopped, healthcheck: *check, volumes: ["redis:/data"]}
+  redis: {image: $HUB/redis:$TAG, command: --save 60 1, restart: unless-stopped, healthcheck: *check, volumes: ["authentik-redis:/data"]}
   server:
     <<: &app
       image: $HUB/app:$TAG
@@ -20,6 +20,6 @@ services:
     <<: *app
     user: root
     volumes: ["/var/run/docker.sock:/var/run/docker.sock", "./media:/media", "./certs:/certs", "./custom-templates:/templates"]
-volumes: {rows: {driver: local}, redis: {driver: local}}
+volumes: {authentik-rows: {driver: local}, authentik-redis: {driver: local}}
 ---
 files: {.env: "DB_PASSWORD=swordfish\nSECRET_KEY=abc+def/ghi="}

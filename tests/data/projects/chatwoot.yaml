@@ -11,17 +11,17 @@ services:
     image: $HUB/postgres:$TAG
     restart: always
     ports: ["127.0.0.1:8105:8000"]
-    volumes: ["rows:/var/lib/postgresql/data"]
+    volumes: ["chatwoot-rows:/var/lib/postgresql/data"]
     environment: [POSTGRES_PASSWORD=]
   redis:
     image: $HUB/redis:$TAG
     restart: always
     command: [sh, -c, 'server --password "$REDIS_PASSWORD"']
     env_file: .env
-    volumes: ["queue:/data"]
+    volumes: ["chatwoot-queue:/data"]
     ports: ["127.0.0.1:8106:8000"]
   bridge: {image: $HUB/app:$TAG, platform: linux/amd64, restart: always, volumes: ["bridge:/app/data"]}
-volumes: {storage: , rows: , queue: , bridge: }
+volumes: {storage: , chatwoot-rows: , chatwoot-queue: , bridge: }
 ---
 name: docker-compose.production.yaml
 files: {.env: "REDIS_PASSWORD=swordfish\nSENDER='Help <help@example.com>'\nEMPTY="}

@@ -6,8 +6,8 @@ services:
     command: [--providers.docker, --providers.docker.exposedbydefault=false]
     ports: ["8190:8000"]
     volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]
-  db: {image: $HUB/postgres:$TAG, restart: always, volumes: ["rows:/var/lib/postgresql/data"]}
+  db: {image: $HUB/postgres:$TAG, restart: always, volumes: ["fastapi-rows:/var/lib/postgresql/data"]}
   adminer: {<<: *site, depends_on: [db]}
   backend: {<<: *site, depends_on: [db]}
   frontend: *site
-volumes: {rows: }
+volumes: {fastapi-rows: }

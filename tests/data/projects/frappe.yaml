@@ -23,10 +23,10 @@ services:
     networks: [bench]
     deploy: *again
     healthcheck: {test: healthy --password=admin, interval: 1s, retries: 20}
-    volumes: ["rows:/var/lib/mysql"]
-  redis-queue: {image: $HUB/redis:$TAG, networks: [bench], deploy: *again, volumes: ["queue:/data"]}
+    volumes: ["frappe-rows:/var/lib/mysql"]
+  redis-queue: {image: $HUB/redis:$TAG, networks: [bench], deploy: *again, volumes: ["frappe-queue:/data"]}
   redis-cache: {image: $HUB/redis:$TAG, networks: [bench], deploy: *again}
-volumes: {rows: , queue: , sites: , logs: }
+volumes: {frappe-rows: , frappe-queue: , sites: , logs: }
 networks: {bench: {driver: bridge}}
 ---
 name: pwd.yml

@@ -9,7 +9,7 @@ services:
     restart: always
     user: www
     secrets: [db-password]
-    volumes: ["rows:/var/lib/postgresql/data"]
+    volumes: ["golang-rows:/var/lib/postgresql/data"]
     expose: [5432]
     healthcheck: {test: [CMD, healthy], interval: 10s}
   proxy:
@@ -17,7 +17,7 @@ services:
     volumes: [{type: bind, source: ./proxy/nginx.conf, target: /etc/nginx/conf.d/default.conf, read_only: true}]
     ports: ["80:8000"]
     depends_on: [backend]
-volumes: {rows: }
+volumes: {golang-rows: }
 secrets: {db-password: {file: db/password.txt}}
 ---
 files: {db/password.txt: swordfish, proxy/nginx.conf: proxy, backend/Dockerfile: "FROM $HUB/app:$TAG AS builder"}

@@ -19,9 +19,9 @@ services:
     depends_on: [netbox]
     ports: [8000]
     volumes: ["static:/opt/netbox/static:ro", "proxy:/etc/netbox-nginx/:ro"]
-  postgres: {image: $HUB/postgres:$TAG, env_file: db.env, volumes: ["rows:/var/lib/postgresql/data"]}
-  redis: {image: $HUB/redis:$TAG, volumes: ["queue:/data"]}
-volumes: {static: &local {driver: local}, proxy: *local, media: *local, reports: *local, rows: *local, queue: *local}
+  postgres: {image: $HUB/postgres:$TAG, env_file: db.env, volumes: ["netbox-rows:/var/lib/postgresql/data"]}
+  redis: {image: $HUB/redis:$TAG, volumes: ["netbox-queue:/data"]}
+volumes: {static: &local {driver: local}, proxy: *local, media: *local, reports: *local, netbox-rows: *local, netbox-queue: *local}
 ---
 name: docker-compose.yml
 files: {app.env: DB_HOST=postgres, db.env: POSTGRES_PASSWORD=swordfish, startup/users.py: users, settings/main.py: main, settings/ldap/__init__.py: ""}

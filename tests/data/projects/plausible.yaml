@@ -3,7 +3,7 @@ services:
   plausible_db:
     image: $HUB/postgres:$TAG
     restart: always
-    volumes: ["rows:/var/lib/postgresql/data"]
+    volumes: ["plausible-rows:/var/lib/postgresql/data"]
     healthcheck: &check {test: [CMD-SHELL, healthy], start_period: 1m}
   plausible_events_db:
     image: $HUB/app:$TAG
@@ -23,7 +23,7 @@ services:
     volumes: ["data:/var/lib/plausible"]
     ulimits: *files
     environment: ["BASE_URL=${BASE_URL}", MAILER_NAME, UNSET_OPTION]
-volumes: {rows: , events: , logs: , data: }
+volumes: {plausible-rows: , events: , logs: , data: }
 ---
 name: compose.yml
 files: {.env: "BASE_URL=https://example.com\nMAILER_NAME=Stats", clickhouse/logs.xml: <logs/>, clickhouse/ipv4.xml: <ipv4/>}

@@ -6,18 +6,18 @@ x-app: &app
   depends_on: [db, redis]
   volumes: ["./docker:/app/docker", "home:/app/home"]
 services:
-  redis: {image: $HUB/redis:$TAG, container_name: superset_cache, restart: unless-stopped, volumes: ["redis:/data"]}
+  redis: {image: $HUB/redis:$TAG, container_name: superset_cache, restart: unless-stopped, volumes: ["superset-redis:/data"]}
   db:
     image: $HUB/postgres:$TAG
     container_name: superset_db
     env_file: *variables
     restart: unless-stopped
-    volumes: ["rows:/var/lib/postgresql/data", "./docker/initdb.d:/docker-entrypoint-initdb.d"]
+    volumes: ["superset-rows:/var/lib/postgresql/data", "./docker/initdb.d:/docker-entrypoint-initdb.d"]
   superset: {<<: *app, container_name: superset_app, restart: unless-stopped, ports: ["8134:8000"]}
   superset-init: {<<: *app, container_name: superset_init, entrypoint: [/app/docker/init.sh], healthcheck: {disable: true}}
   superset-worker: {<<: *app, container_name: superset_worker, restart: unless-stopped, healthcheck: {test: [CMD-SHELL, "healthy $$HOSTNAME"]}}
   superset-worker-beat: {<<: *app, container_name: superset_worker_beat, restart: unless-stopped, healthcheck: {disable: true}}
-volumes: {home: {external: false}, rows: {external: false}, redis: {external: false}}
+volumes: {home: {external: false}, superset-rows: {external: false}, superset-redis: {external: false}}
 ---
 name: docker-compose-image-tag.yml
 files:

@@ -10,10 +10,10 @@ services:
     networks: [back]
   db:
     image: $HUB/postgres:$TAG
-    volumes: ["rows:/var/lib/postgresql/data", "./healthchecks:/healthchecks"]
+    volumes: ["voting-rows:/var/lib/postgresql/data", "./healthchecks:/healthchecks"]
     healthcheck: {test: /healthchecks/db.sh, interval: 5s}
     networks: [back]
-volumes: {rows: }
+volumes: {voting-rows: }
 networks: {front: , back: }
 ---
 name: docker-compose.images.yml

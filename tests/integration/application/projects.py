@@ -9,6 +9,9 @@ A project's file has the compose file, and after `---` these keys, all optional:
     refused:   whether that plan ends with 1
     remedy:    the replacements in the compose file that those messages ask for
     warnings:  the words of each message that the deploys print
+
+The projects share a cluster, so give each database's volume a name of its own. Otherwise the plan
+takes one project for another that was renamed.
 """
 
 import json
