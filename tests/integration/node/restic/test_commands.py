@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 
+import msgspec
 import pytest
 
 from agent.data.commands import CommandFailed, ShellCommand, run_in_container
@@ -12,9 +13,13 @@ from agent.data.env import DataEnv
 from agent.data.restic import hooks
 from agent.data.restic.backup import back_up_volumes
 from agent.data.restic.core.failures import RepositoryLocked
+from engine.containers.create import create as create_container
+from engine.containers.start import start
 from engine.volumes.create import create as create_volume
+from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Unavailable
 from skep.api.types import volume_steps as steps
+from skep.api.types.containers import ContainerCreateRequest
 from skep.process.tasks import cancel
 from tests.integration.cluster.lan import run
 from tests.integration.node.restic.harness import list_children
@@ -64,6 +69,24 @@ async def test_dump_comes_back_whole(node, container):
     assert (snapshot.IsDump, snapshot.SizeBytes, snapshot.FileCount) == (True, len(rows), 1)
     assert hash((restored / "dump").read_bytes()) == hash(rows)
     assert (restored / "dump").stat().st_mode & 0o777 == 0o644
+
+
+async def test_failed_hook_does_not_show_the_value_of_a_secret_file(node):
+    env, secret = node.env.containers, node.volume / "secret"
+    secret.write_text("hunter2\n")
+    host = {"Binds": ["data:/data"], "NetworkMode": "none"}
+    config = {"Image": "busybox", "Cmd": ["sleep", "1000"], "HostConfig": host}
+    request = msgspec.convert(config, ContainerCreateRequest)
+    created = await create_container(
+        env, request, secret_files=[str(secret)], admission=UNRESTRICTED
+    )
+    await start(env, created.Id)
+    hook = ShellCommand("the hook", "echo bad $(cat /data/secret); exit 1", 60)
+
+    with pytest.raises(CommandFailed) as raised:
+        await run_in_container(env, created.Id, hook)
+
+    assert raised.value.output == ["bad [secret]"]
 
 
 async def test_output_is_whole_if_the_command_ends_before_it_is_read(node, container):

@@ -164,14 +164,23 @@ def test_rollback_by_a_watch_period_keeps_the_password(shop):
     assert running(shop) == ("v1", NEW)
 
 
-def test_application_with_uploads_is_not_called_a_database(shop):
-    def release(password):
-        mounts = [Mount(Type="volume", Source="shop_media", Target="/app/media")]
-        return stack(with_container(app("v1", f"POSTGRES_PASSWORD={password}"), Mounts=mounts))
+def test_only_the_database_has_a_hazard_and_a_rollback_leaves_it_running(shop):
+    def release(image, password):
+        env = f"POSTGRES_PASSWORD={password}"
+        media = Mount(Type="volume", Source="shop_media", Target="/app/media")
+        data = Mount(Type="volume", Source="shop_data", Target="/var/lib/postgresql/data")
+        db = with_container(app("postgres:16", env, "db"), Mounts=[data])
+        return stack(with_container(app(image, env), Mounts=[media]), db)
 
-    shop.deploy(release("old"))
+    shop.deploy(release("v1", "old"))
+    [hazard] = [h for h in shop.plan(release("v2", "new")).Hazards if h.Kind == "credential"]
+    shop.deploy(release("v2", "new"), Accept=[hazard.Name])
+    [task] = live_tasks(shop.view, shop.get("db"))
 
-    assert [h for h in shop.plan(release("new")).Hazards if h.Kind == "credential"] == []
+    shop.roll_back()
+
+    assert (hazard.Object, running(shop)) == ("service shop_db", ("v1", "POSTGRES_PASSWORD=new"))
+    assert [t.id for t in live_tasks(shop.view, shop.get("db"))] == [task.id]
 
 
 def with_file(text):
