@@ -179,8 +179,8 @@ local function decide(txn, request)
         local headers = {["retry-after"] = retry_after, ["content-type"] = content_type}
         return answer(503, "maintenance", page, headers)
     end
-    return (options.slash and request.prefix ~= "" and build_prefix_redirect(txn, request.prefix))
-        or (options.body and check_body(txn, tonumber(options.body[1][1])))
+    return (options.body and check_body(txn, tonumber(options.body[1][1])))
+        or (options.slash and request.prefix ~= "" and build_prefix_redirect(txn, request.prefix))
 end
 
 local function build_headers(request, own)
