@@ -333,8 +333,8 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceRevision": classify("CreatedAt Author"),
         "ServiceRollbackPlan": classify(Warnings=MESSAGE),
     },
+    "skep.api.types.releases": {"StackRelease": classify("Commit Message")},
     "skep.api.types.rollouts": {
-        "StackRelease": classify("Commit Message"),
         "RolloutSide": classify("Side"),
         "RolloutCheck": classify("Name State Values", Message=MESSAGE),
         "RolloutResult": classify("Strategy State StableImage NewImage StartedAt EndedAt", Reason=MESSAGE),
