@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from manager.orchestrator.core.defaults import update_policy
+from manager.orchestrator.core.immediate import has_rollback_status
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -51,7 +52,8 @@ def choose_check(view: View, service: Service, *, has_rollout: bool) -> Readines
     return ReadinessCheck(
         timeout_s=max(DEFAULT_DEADLINE_NS, revision.deadline_ns if revision else 0) // SECOND_NS,
         sends_requests=is_strict and mode is not ReadinessMode.LISTEN,
-        needs_all_ports=is_strict,
+        # An earlier release need not open a port that only its successor uses.
+        needs_all_ports=is_strict and not has_rollback_status(service),
     )
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from skep.api.types.readiness import TcpListener
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from tests.sim.cluster import faults
 from tests.sim.cluster.engine import CRASHING
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.probes import get_wait_s, list_listeners
@@ -250,3 +251,24 @@ async def test_start_first_keeps_the_old_task_if_the_release_exits_at_once(clust
     await asyncio.sleep(30)
 
     assert (await read_update_state(cluster, "worker"), old.is_running) == ("paused", True)
+
+
+@simulated(managers=1)
+async def test_rollback_does_not_need_a_port_that_only_the_later_release_opened(cluster):
+    await deploy(cluster, ports=[8000, 5678])
+    await deploy(cluster, ports=[8000, 5678], BIND="0.0.0.0:8000 0.0.0.0:5678")
+
+    await cluster.request("POST", "/stacks/site/rollback", {})
+    await asyncio.sleep(45)
+
+    assert [c.variables["BIND"] for _, c in cluster.list_running()] == ["0.0.0.0:8000"]
+
+
+@simulated(workers=1)
+async def test_baseline_outlasts_the_leader_and_the_daemons(cluster):
+    await deploy(cluster)
+    for machine in (cluster.leader, cluster.list_running()[0][0]):
+        await faults.kill_daemon(cluster, machine, 3)
+        await asyncio.sleep(15)
+
+    assert "status 500" in await deploy(cluster, STATUS=500)
