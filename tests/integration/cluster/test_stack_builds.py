@@ -315,7 +315,8 @@ volumes: {rows: }"""
 
 def test_deploy_names_hidden_files_and_an_ignored_image(manager):
     manager.docker("tag", "busybox", "localhost:1/own")
-    compose = f"""name: hidden
+    # A stack prints each note once, and its history outlives the test.
+    compose = f"""name: hidden{os.urandom(4).hex()}
 services:
   a: {{build: ., image: "localhost:1/own", volumes: [/same, /empty, /missing], {IDLE}}}"""
     dockerfile = """FROM busybox

@@ -64,7 +64,7 @@ def test_scope_builds_on_a_worker_and_shares_no_files(swarm, users, tmp_path):
 
 
 def test_scope_builds_on_the_image_of_its_own_service(users, tmp_path):
-    file = write(tmp_path, "")
+    file = write(tmp_path, "", f"{DOCKERFILE}\nLABEL test={tmp_path}")
     (tmp_path / "compose.yaml").write_text("""services:
   base: {build: ., profiles: [build]}
   app:
