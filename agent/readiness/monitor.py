@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from ipaddress import ip_address
 from typing import Final, Never
 
 import msgspec
@@ -20,6 +21,7 @@ from agent.readiness.core.verdict import GRACE_S, find_regression, get_grace_s, 
 from agent.readiness.probes import PortProbes, ProbedContainer
 from skep.api.databases import is_database_server
 from skep.api.errors import Internal, SkepError
+from skep.api.first_starts import START_PERIOD_NS
 from skep.api.labels.http import http_settings
 from skep.api.readiness import (
     describe_fault,
@@ -81,6 +83,8 @@ class ReadinessMonitor:
         """
         if self._started_s is not None:  # `docker restart` must not fail a task that was ready
             self._check = replace(self._check, baseline=None)
+        else:
+            await self._wait_initialized(container_id)
         self._begin(container_id)
         if self._check.baseline is None and not self._get_port_timeout_s():
             return ""
@@ -137,6 +141,24 @@ class ReadinessMonitor:
                 *list_web_ports(container.image, container.command, self._ports),
                 *(port.Port for port in old_ports if port.State >= PortState.SERVER_ERROR),
             }
+
+    async def _wait_initialized(self, container_id: str) -> None:
+        """Wait until a new database has replaced its temporary server, which has no open port.
+
+        The wait has a limit, since a database may serve only a Unix socket.
+        """
+        container = self._probes.describe(container_id)
+        if (
+            not (container.is_new_database and container.exposed_ports)
+            or container.uses_host_network
+        ):
+            return
+        due_s = self._clock.now_s() + START_PERIOD_NS / 1e9
+        while self._clock.now_s() < due_s:
+            listeners = await self._list_listeners(container_id)
+            if listeners is None or not all(ip_address(s.address).is_loopback for s in listeners):
+                return
+            await self._clock.sleep(_START_POLL_S)
 
     async def _poll_until_ready(self, container_id: str, set_notice: Callable[[str], None]) -> str:
         # A database may listen on loopback for as long as it converts its files.

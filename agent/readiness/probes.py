@@ -12,6 +12,7 @@ from agent.executor.core.connections import parse_exposed_tcp_ports
 from engine.containers.core.health import build_probe
 from engine.containers.env import ContainersEnv
 from skep.api.errors import Internal
+from skep.api.first_starts import FIRST_START_LABEL, NEW_DATABASE
 from skep.api.types.readiness import TcpListener
 
 _STATUS_LINE_BYTES: Final = len("HTTP/1.1 200")
@@ -26,6 +27,7 @@ class ProbedContainer(Struct, frozen=True, kw_only=True):
     exposed_ports: frozenset[int] = frozenset()
     has_health_check: bool = False
     uses_host_network: bool = False
+    is_new_database: bool = False
 
 
 class PortProbes(Protocol):
@@ -57,6 +59,7 @@ class EngineProbes:
             exposed_ports=frozenset(parse_exposed_tcp_ports(config.ExposedPorts or {})),
             has_health_check=build_probe(config) is not None,
             uses_host_network=record.host_config.NetworkMode == "host",
+            is_new_database=(config.Labels or {}).get(FIRST_START_LABEL) == NEW_DATABASE,
         )
 
     async def list_listeners(self, container_id: str) -> list[TcpListener] | None:

@@ -53,7 +53,7 @@ from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.readiness import list_client_ports
 from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.readiness import READINESS_CHECK_LABEL
 from skep.api.types.runs import ONE_OFF_LABEL
@@ -478,6 +478,7 @@ def _is_manager_status_stale(status: TaskStatus, manager_status: TaskStatus) -> 
 def _may_have_clients(task: AssignedTask) -> bool:
     labels = task.ServiceLabels
     is_checked = READINESS_CHECK_LABEL in labels or PORT_TIMEOUT_LABEL in labels
+    is_checked |= KEEPS_ANONYMOUS_LABEL in labels  # its data has homes, and may be a new database
     is_replica = task.JobIteration is None and ONE_OFF_LABEL not in labels
     return is_replica and (is_checked or bool(list_client_ports(labels, task.Ports)))
 
