@@ -57,7 +57,7 @@ def _iter_data_notes(
                 Kind="database",
                 Object=f"service {spec.Name}",
                 Message="taken for a database, which has one writer and stops for each update",
-                Remedy=f"if several tasks may write its files, use the label `{label}`",
+                Remedy=f"if it is no database, the label `{label}` permits more writers",
             )
         if is_folder:
             yield PlanNote(
@@ -71,7 +71,7 @@ def _iter_data_notes(
                 Kind="home",
                 Object=f"service {spec.Name}",
                 Message="tasks stay on the node that has their volumes",
-                Remedy="write `x-skep: {volume: cache}` on a volume that each node may have anew",
+                Remedy="if a volume's files may be lost, `x-skep: {volume: cache}` on it ends that",
             )
 
 

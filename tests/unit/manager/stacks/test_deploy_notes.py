@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
+import pytest
 from msgspec.structs import replace
 
 from skep.api.types.plan_notes import PlanNote
-from skep.api.types.stacks import DeployState
+from skep.api.types.stacks import DeployState, StackDefaults
+from tests.fakes import small_cluster
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 NOTE = PlanNote(Kind="test", Object="service shop_web", Message="a guess", Remedy="confirm it")
@@ -38,6 +42,15 @@ def test_failed_deploy_repeats_its_new_notes(shop: Shop) -> None:
     shop.deploy(V1, Notes=[NOTE], ShowsNotes=True)
     state = shop.deploy(stack(service("web", BROKEN)), Notes=[NOTE, OTHER], ShowsNotes=True)
     assert (state, list_new(shop)) == (DeployState.ROLLED_BACK, [OTHER])
+
+
+def test_beside_older_managers_only_changes_repeat_notes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(small_cluster, "SCHEMA", 4)
+    with closing(Shop()) as shop:
+        shop.deploy(V2, Notes=[NOTE], ShowsNotes=True, Defaults=StackDefaults.V0_4)
+        assert list_new(shop) == [NOTE, OTHER]
+        assert shop.deploy(V1, Notes=[NOTE], ShowsNotes=True) is DeployState.DEPLOYED
+        assert list_new(shop) == []
 
 
 def test_refusal_of_privileges_names_the_setting_of_nodes(shop: Shop) -> None:
