@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from tests.integration.cluster.services import remove_services
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.test_overlay import host_netns, try_http_get
@@ -12,6 +14,7 @@ SERVER = "echo up >/index.html; httpd -f -h / -p"
 FAILING_SERVER = "nc -ll -p 8000 -e sh -c 'read line; echo HTTP/1.0 500 Broken'"
 
 
+@pytest.mark.slow
 def test_bad_releases_get_no_request_and_a_moved_port_loses_none(swarm, tmp_path):
     manager, file = swarm[0], tmp_path / "compose.json"
 
