@@ -18,8 +18,7 @@ import {
   formatWords,
   NONE,
 } from "~/core/format";
-import { formatRelease } from "~/core/rollout";
-import { isActive } from "~/core/rollout";
+import { formatRelease, isActive } from "~/core/rollout";
 import { path } from "~/core/url";
 import { useQuery } from "~/state/query";
 import { Badge, getTone } from "~/ui/Badge";
