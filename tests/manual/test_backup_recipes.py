@@ -171,6 +171,29 @@ def test_recipe_brings_the_rows_back(swarm, name):
     manager.docker("stack", "rm", name)
 
 
+@pytest.mark.usefixtures("s3")
+@pytest.mark.parametrize(
+    "name",
+    ["postgres", "redis", *(pytest.param(n, marks=pytest.mark.soak) for n in ("mysql", "mariadb"))],
+)
+def test_health_check_and_backup_of_skep_init_work(swarm, name):
+    manager, (compose, client, (create, change, read)) = swarm[0], RECIPES[name]
+    manager.docker("load", stdin=save_database(name))
+    db = {k: v for k, v in compose["services"]["db"].items() if k not in ("deploy", "healthcheck")}
+    stack, file = f"init-{name}", shell.home(manager) / "compose.yaml"
+    file.write_text(yaml.safe_dump(compose | {"name": stack, "services": {"db": db}}))
+
+    shell.run(manager, "skep init --write; skep deploy", timeout_s=200)
+
+    assert "(healthy)" in manager.docker("ps", f"--filter=name={stack}_db").stdout
+    manager.docker("exec", find_container(manager, stack), "sh", "-c", client, "sh", create)
+    shell.run(manager, f"skep volume backup {stack}_rows", timeout_s=200)
+    run_client(manager, stack, client, change)
+    shell.run(manager, f"skep volume restore {stack}_rows --replace", timeout_s=200)
+    assert run_client(manager, stack, client, read) == "kept"
+    manager.docker("stack", "rm", stack)
+
+
 FOLDERS = """
 services:
   db:
