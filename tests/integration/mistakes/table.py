@@ -11,7 +11,7 @@ class Mistake:
     change:  shell commands that make the mistake.
     cause:   a pattern for the words in which the deploy names the cause.
     is_harmless:  the deploy succeeds, and the site works.
-    interrupts:   requests may fail, because the database itself is restarted or changed.
+    interrupts:   requests may fail, because the database or the port's owner changes.
     repair:  SQL that undoes the mistake, since a rollback does not undo a migration.
     """
 
@@ -99,7 +99,7 @@ MISTAKES = {
     ),
     "renamed project": Mistake(_edit("s/name: shop/name: store/"), "8080.*shop_web"),
     "renamed web server": Mistake(
-        _edit("s/^  web:/  site:/"), "shop_site", "--prune", is_harmless=True
+        _edit("s/^  web:/  site:/"), "shop_site", "--prune", is_harmless=True, interrupts=True
     ),
-    "old checkout": Mistake("git checkout -q HEAD~", "older|ancestor|behind", is_harmless=True),
+    "old checkout": Mistake("git checkout -q HEAD~", "is older than the deployed commit"),
 }

@@ -47,7 +47,7 @@ class Document:
 
     def __init__(self, text: str, file: str) -> None:
         self._text, self._file = text, file
-        self._values = next(map(_to_values, parse_yaml(text, file)), None)
+        self._values: Any = next(map(_to_values, parse_yaml(text, file)), None)
         if not self._values:
             raise InvalidArgument(f"{file} is empty: write `services:` into it")
         self._line_starts = [0, *(end.end() for end in _LINE_END.finditer(text))]
