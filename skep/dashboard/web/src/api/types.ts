@@ -312,6 +312,7 @@ export interface Hazard {
   Object: string;
   Message: string;
   Remedy: string;
+  Name: string;
 }
 
 export interface HealthConfig {
@@ -332,6 +333,7 @@ export interface HistoryEntry {
   Cause: "created" | "rotated" | "rollback" | "stack deploy" | "generated" | "synced" | "renewed" | "unknown";
   RestoredVersion: number;
   IsCurrent: boolean;
+  IsRevoked: boolean;
   UsedBy: Array<string>;
   KeptFor: Array<string>;
   SyncProblem: string;
@@ -661,6 +663,7 @@ export interface RevisionDiff {
 export interface RevisionTraffic {
   Revision: number;
   Traffic: TrafficStats;
+  Release: StackRelease | null;
 }
 
 export interface RolloutCheck {
@@ -725,6 +728,8 @@ export interface RolloutStatus {
   IsStale: boolean;
   StateID: string;
   NotificationError: string;
+  StableRelease: StackRelease | null;
+  NewRelease: StackRelease | null;
   Sides: Array<RolloutSide>;
   Checks: Array<RolloutCheck>;
 }
@@ -813,6 +818,7 @@ export interface ServiceRevision {
   Author: string;
   IsCurrent: boolean;
   Spec: ServiceSpec;
+  Release: StackRelease | null;
 }
 
 export interface ServiceRollbackPlan {
@@ -931,6 +937,7 @@ export interface StackHistoryEntry {
   Images: Record<string, string>;
   Phase: "images" | "backups" | "dependencies" | "jobs" | "services" | null;
   Watch: WatchStatus | null;
+  Defaults: "0.3.0" | "0.4.0" | "0.5.0" | null;
 }
 
 export interface StackLogLine {
@@ -943,6 +950,12 @@ export interface StackLogLine {
   Text: string;
   Error?: string;
   Warning?: string;
+}
+
+export interface StackRelease {
+  Number: number;
+  Commit: string;
+  Message: string;
 }
 
 export interface StackRollbackPlan {
@@ -963,6 +976,7 @@ export interface StackServiceStatus {
   DesiredTasks: number;
   State: "ready" | "starting" | "stopping" | "waiting" | "backing_up" | "crashing" | "rolling_out" | "paused" | "halted" | "failed" | "superseded" | null;
   Message: string;
+  Unproven: string;
 }
 
 export interface StackStatus {
