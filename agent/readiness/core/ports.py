@@ -11,10 +11,16 @@ from typing import Final
 from skep.api.labels.http import http_settings
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import PublishMode
-from skep.api.types.readiness import ANY_PORT, MAX_PORTS, PortReport, PortState, TcpListener
+from skep.api.types.readiness import (
+    ANY_PORT,
+    FIRST_EPHEMERAL_PORT,
+    MAX_PORTS,
+    PortReport,
+    PortState,
+    TcpListener,
+)
 
 _EMBEDDED_DNS: Final = "127.0.0.11"
-_FIRST_EPHEMERAL_PORT: Final = 32768
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d\.\d (\d{3})")
 
 
@@ -34,7 +40,7 @@ def classify_port(task: AssignedTask, port: int, listeners: Sequence[TcpListener
 def list_other_ports(ports: Collection[int], listeners: Sequence[TcpListener]) -> tuple[int, ...]:
     """Return the other open ports, except ephemeral ports, which differ from task to task."""
     numbers = {s.port for s in listeners if not ip_address(s.address).is_loopback} - {*ports}
-    return tuple(sorted(n for n in numbers if n < _FIRST_EPHEMERAL_PORT)[:MAX_PORTS])
+    return tuple(sorted(n for n in numbers if n < FIRST_EPHEMERAL_PORT)[:MAX_PORTS])
 
 
 def find_request_port(port: int, listeners: Sequence[TcpListener]) -> int:

@@ -30,16 +30,15 @@ def find_regression(
         new for old in required if _is_worse((new := report.get_port(old.Port)).State, old.State)
     ]
     is_excused = not check.needs_all_ports and len(regressions) < len(required) and age_s >= GRACE_S
+    if check.closed_wait_s is not None and age_s >= check.closed_wait_s:
+        regressions = [port for port in regressions if not _is_only_closed(check, report, port)]
     return None if is_excused else next(iter(regressions), None)
 
 
 def get_grace_s(check: ReadinessCheck, report: ReadinessReport, port: PortReport) -> float | None:
     """Return how long a regression may last; None if the program seems to be still starting."""
     baseline = check.baseline or ReadinessReport()
-    has_new_listener = not {*report.OtherPorts} <= {*baseline.OtherPorts}
-    if (
-        port.State is PortState.CLOSED and not has_new_listener
-    ) or port.Status in _WAITING_STATUSES:
+    if _is_only_closed(check, report, port) or port.Status in _WAITING_STATUSES:
         return None
     grace_s = _SILENT_GRACE_S if port.State is PortState.SILENT else GRACE_S
     return max(grace_s, _STARTUP_FACTOR * baseline.StartupSeconds)
@@ -49,6 +48,12 @@ def is_opening(check: ReadinessCheck, port: PortReport) -> bool:
     """Return whether a port is worth a wait: it is closed or silent, unlike in the old tasks."""
     is_usual = check.baseline is not None and port in check.baseline.Ports
     return port.State in (PortState.CLOSED, PortState.SILENT) and not is_usual
+
+
+def _is_only_closed(check: ReadinessCheck, report: ReadinessReport, port: PortReport) -> bool:
+    """Return whether a port is closed, and the task has opened no other port instead."""
+    baseline = check.baseline or ReadinessReport()
+    return port.State is PortState.CLOSED and {*report.OtherPorts} <= {*baseline.OtherPorts}
 
 
 def _is_worse(new: PortState, old: PortState) -> bool:

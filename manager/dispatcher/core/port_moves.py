@@ -34,7 +34,13 @@ def find_former_ports(service: Service, task: Task, *, is_ingress: bool = True) 
         for earlier in (task.service_labels, (service.previous_spec or service.spec).Labels):
             earlier_ports = HTTP_TARGET_PORT.read(earlier)
             added = [port for port in routed if port not in earlier_ports]
-            moves += zip(added, (p for p in earlier_ports if p not in routed), strict=False)
+            pairs = zip(added, (p for p in earlier_ports if p not in routed), strict=False)
+            # A task that stays never reports on an ephemeral port, so the move would never end.
+            moves += [
+                (new, former)
+                for new, former in pairs
+                if report.is_known(new) or task.spec != service.spec.TaskTemplate
+            ]
     return {
         new: former
         for new, former in moves

@@ -16,7 +16,9 @@ from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import find_latest
 from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS
 from skep.api.labels.guards import list_ports
@@ -35,6 +37,8 @@ from skep.api.types.stacks import DEFAULT_DEADLINE_NS, NAMESPACE_LABEL
 from skep.process.times import SECOND_NS
 
 _MAX_COMPARED_TASKS: Final = 16
+_CLOSED_WAIT_S: Final = 30
+_STACK_CLOSED_WAIT_S: Final = 90
 
 
 def choose_check(view: View, service: Service, *, has_rollout: bool) -> ReadinessCheck | None:
@@ -54,7 +58,21 @@ def choose_check(view: View, service: Service, *, has_rollout: bool) -> Readines
         sends_requests=is_strict and mode is not ReadinessMode.LISTEN,
         # An earlier release need not open a port that only its successor uses.
         needs_all_ports=is_strict and not has_rollback_status(service),
+        closed_wait_s=None if is_strict else _choose_closed_wait_s(view, service, revision),
     )
+
+
+def _choose_closed_wait_s(view: View, service: Service, revision: StackRevision | None) -> int:
+    """Return how long a closed port holds a task, if it must not fail the update.
+
+    The release may close the port on purpose, or wait for a lock that the old task holds.
+    """
+    waits_s = [_STACK_CLOSED_WAIT_S if revision else _CLOSED_WAIT_S]
+    if revision is not None:
+        waits_s.append(revision.deadline_ns // SECOND_NS // 2)
+    if (rollout := active_rollout(view, service.id)) is not None:
+        waits_s.append(rollout.deadline_ns // SECOND_NS // 2)
+    return min(waits_s)
 
 
 def build_baseline(spec: ServiceSpec, serving: Sequence[Task]) -> ReadinessReport:

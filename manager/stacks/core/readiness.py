@@ -86,7 +86,7 @@ def iter_port_faults(view: View, service: Service) -> Iterator[tuple[Task, PortR
             continue
         if task.endpoint.Ports != service.endpoint.Ports:
             continue  # an update replaces it
-        states = [*map(report.get_port, ports)]
+        states = [report.get_port(number) for number in ports if report.is_known(number)]
         # Many files publish optional ports, such as a debugger's.
         is_in_use = has_udp or any(port.State.is_open for port in states)
         is_optional = is_in_use and not find_former_ports(service, task)

@@ -377,14 +377,19 @@ UNNAMED_HAZARDS: Final = _corrected(
     "is a hazard",
 )
 READINESS_REQUESTS: Final = _stack_default(
-    "a new task that fails `GET /`, or lacks one of several ports, unlike the old tasks",
+    "a new task that fails `GET /`, or keeps a port closed, unlike the old tasks",
     "replaces them; its node sends no request",
     "fails the update",
 )
 UNREACHABLE_TASKS: Final = _corrected(
-    "a new task that opens none of the old tasks' ports to clients",
+    "a new task that listens only on a wrong address or port, unlike the old tasks",
     "counts as running after at most 30 s",
     "fails a deploy, a rollout, a start-first update, or the update of a routed service",
+)
+CLOSED_PORTS: Final = _corrected(
+    "a new task that has not yet opened any of the old tasks' ports",
+    "counts as running after at most 30 s",
+    "is awaited for 90 s in a stack, and for 30 s with a route, a rollout or start-first",
 )
 UNREACHABLE_SERVICES: Final = _corrected(
     "`skep status` with a task that does not answer on its published or routed ports",

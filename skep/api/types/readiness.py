@@ -14,6 +14,7 @@ ANY_PORT: Final = 0
 """Stands for the port of a web server that has neither a published port nor a route."""
 
 MAX_PORTS: Final = 32
+FIRST_EPHEMERAL_PORT: Final = 32768
 
 
 class PortState(IntEnum):
@@ -53,7 +54,7 @@ class PortReport(Struct, frozen=True, omit_defaults=True, gc=False):
 class ReadinessReport(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The state of a task's published and routed TCP ports.
 
-    OtherPorts:      the other ports on which the task accepts connections.
+    OtherPorts:      the other ports on which the task accepts connections, except ephemeral ports.
     StartupSeconds:  how long the task took to reach this state.
     IsSettled:       no port has a fault, or the task has had time to start.
     """
@@ -69,6 +70,10 @@ class ReadinessReport(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=
         state = PortState.LISTENS if port in self.OtherPorts else PortState.CLOSED
         return next((p for p in self.Ports if p.Port == port), PortReport(port, state))
 
+    def is_known(self, port: int) -> bool:
+        """Return whether the report would list a port if it were open."""
+        return port < FIRST_EPHEMERAL_PORT or any(p.Port == port for p in self.Ports)
+
     @property
     def has_fault(self) -> bool:
         """Whether a published or routed port has a fault."""
@@ -82,12 +87,15 @@ class ReadinessCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
                      A task that falls short of it fails. Without a baseline, no task fails.
     timeout_s:       how long a task may take while it shows no sign of a mistake.
     needs_all_ports: if false, one of the baseline's open ports suffices.
+    closed_wait_s:   the age at which a closed port passes, unless the task has opened another
+                     port instead; None if it never passes.
     """
 
     baseline: ReadinessReport | None = None
     timeout_s: int = 0
     sends_requests: bool = False
     needs_all_ports: bool = False
+    closed_wait_s: int | None = None
 
 
 class TcpListener(Struct, frozen=True):

@@ -1,5 +1,7 @@
 """A changed target port neither cuts off the old tasks nor opens a guard."""
 
+import pytest
+
 from manager.dispatcher.core.port_moves import find_former_ports, with_former_ports
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -9,7 +11,7 @@ from skep.api.types.gateway import HttpRoute
 from skep.api.types.overlay import OverlayService
 from skep.api.types.readiness import ReadinessReport
 from skep.api.types.services import ServiceSpec
-from skep.api.types.tasks import TaskStatus
+from skep.api.types.tasks import TaskSpec, TaskStatus
 
 OLD, NEW = (Endpoint(Ports=[PortConfig(PublishedPort=8080, TargetPort=n)]) for n in (80, 90))
 
@@ -27,6 +29,17 @@ def test_route_keeps_the_port_on_which_the_task_listens():
     kept = with_former_ports(sent, find_former_ports(service, task))
 
     assert (kept.http.port, [*kept.ports]) == (80, OLD.Ports)
+
+
+@pytest.mark.parametrize(
+    ("template", "former"), [(TaskSpec(), {}), (TaskSpec(ForceUpdate=1), {50051: 80})]
+)
+def test_route_waits_for_an_unreported_port_only_if_the_task_is_replaced(template, former):
+    spec = ServiceSpec(Labels={"skep.http.port": "50051"}, TaskTemplate=template)
+    status = TaskStatus(Readiness=ReadinessReport(OtherPorts=(80,)))
+    task = Task(id="t", service_labels={"skep.http.port": "80"}, status=status)
+
+    assert find_former_ports(Service(id="s", spec_version=1, spec=spec), task) == former
 
 
 def test_unguarded_port_never_leads_to_the_guarded_port():
