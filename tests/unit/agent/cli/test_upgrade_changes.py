@@ -42,12 +42,12 @@ def report(**fields: object) -> str:
     ],
 )
 def test_affected_services_are_named(change, affected: Service) -> None:
-    plain = service("plain", {"Secrets": [{"File": {"Mode": 0o400}}, {"File": {}}]})
+    plain = service("unaffected-service", {"Secrets": [{"File": {"Mode": 0o400}}, {"File": {}}]})
 
     text = report(level=OLD, services=[affected, plain])
 
     assert f"{change.after}. Affected: a.\n" in text
-    assert "plain" not in text
+    assert "unaffected-service" not in text
 
 
 def test_every_change_is_named_as_waiting_or_as_applied() -> None:
