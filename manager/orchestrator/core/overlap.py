@@ -39,6 +39,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from manager.state.queries.stacks import has_stack_default, list_services
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
+from skep.api.behavior_changes.v0_5 import CLIENTS_THROUGH_JOBS
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import get_program_image, is_database
 from skep.api.labels.autoscale import is_scaled_automatically
@@ -291,8 +292,9 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
     publish a port and depend on another service, such as its database.
     """
     spec = service.spec
-    is_client = any(other.job is None for other in _list_dependencies(view, spec))
-    if not (HTTP_TARGET_PORT.is_set(spec.Labels) or (is_client and receives_traffic(spec))):
+    if not (
+        HTTP_TARGET_PORT.is_set(spec.Labels) or (receives_traffic(spec) and _is_client(view, spec))
+    ):
         return set()
     return {
         mount.Source
@@ -317,6 +319,20 @@ def receives_traffic(spec: ServiceSpec) -> bool:
 def has_several_replicas(spec: ServiceSpec) -> bool:
     """Return whether a service is replicated and has more than one replica."""
     return spec.Mode.Replicated is not None and get_replicas(spec) > 1
+
+
+def _is_client(view: View | Transaction, spec: ServiceSpec) -> bool:
+    """Return whether a service depends on a server, itself or through jobs such as a migration."""
+    pending, seen_ids = _list_dependencies(view, spec), set[str]()
+    follows_jobs = has_stack_default(view, spec, CLIENTS_THROUGH_JOBS)
+    while pending:
+        target = pending.pop()
+        if target.job is None:
+            return True
+        if follows_jobs and target.id not in seen_ids:
+            seen_ids.add(target.id)
+            pending += _list_dependencies(view, target.spec)
+    return False
 
 
 def _list_dependencies(view: View | Transaction, spec: ServiceSpec) -> list[Service]:

@@ -44,6 +44,11 @@ RENAMED_SERVERS: Final = _stack_default(
     "is refused",
     "takes it over, and the old service stops first",
 )
+CLIENTS_THROUGH_JOBS: Final = _stack_default(
+    "a web server that shares a volume with its worker, and depends only on its migration",
+    "stops first in an update",
+    "starts first, if the migration depends on a database",
+)
 GROUPED_FINDINGS: Final = _gated(
     "the text of `skep status`",
     "has an entry for each finding",
@@ -280,7 +285,7 @@ SOCKET_STACKS: Final = _stack_default(
     "stays on one node",
 )
 PLAN_NOTES: Final = _corrected(
-    "a guess or a difference from Compose, in a stack with the defaults 0.4.0 or later,",
+    "a guess or a difference from Compose, in a stack with the defaults 0.4.0 or later",
     "is not shown",
     "is a note on the standard error, until a deploy has shown it",
 )

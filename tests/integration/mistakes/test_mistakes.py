@@ -67,5 +67,5 @@ def test_mistake(shop, name):
     failures = shop.customer.failures.copy()
     sent = len(shop.customer.acknowledged) - served + len(failures)
     sys.stdout.write(f"{output}\n{name}: {len(failures)} of {sent} requests failed\n")
-    assert re.search(mistake.cause, output)
-    assert mistake.interrupts or failures == []
+    assert re.search(mistake.cause, output), output
+    assert mistake.interrupts or not failures, output

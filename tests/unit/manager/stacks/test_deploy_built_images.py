@@ -4,6 +4,7 @@ import pytest
 
 from manager.orchestrator.core.overlap import starts_first_by_default
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.unit.manager.stacks.built import built, volume
 from tests.unit.manager.stacks.harness import CANARY, service, stack
@@ -27,6 +28,20 @@ def release(web, worker, source=None, labels=None):
 )
 def test_web_starts_first_beside_a_worker_of_its_digest_or_source(shop, worker, source, expected):
     shop.deploy(release(1, worker, source), Defaults=StackDefaults.V0_5)
+
+    assert starts_first_by_default(shop.view, shop.get("web")) is expected
+
+
+@pytest.mark.parametrize(
+    ("defaults", "needs", "expected"),
+    [("0.5.0", "db", True), ("0.5.0", "", False), ("0.4.0", "db", False)],
+)
+def test_web_may_depend_on_its_database_through_the_migration(shop, defaults, needs, expected):
+    mode = ServiceMode(ReplicatedJob=ReplicatedJob())
+    migrate = service("migrate", "app:1", mode, labels={"skep.depends_on": needs} if needs else {})
+    services = release(1, 1, labels={"skep.depends_on": "migrate"}).Services
+
+    shop.deploy(stack(migrate, *services), Defaults=StackDefaults(defaults))
 
     assert starts_first_by_default(shop.view, shop.get("web")) is expected
 
