@@ -10,6 +10,7 @@ from typing import NoReturn
 from skep.client.command import Command, UsageError
 from skep.client.command_table import ROOT, Entry, list_children
 from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
+from skep.client.core.abbreviations import expand_abbreviations
 
 # Docker passes all its global flags on to a plugin. Its logging flags are accepted and ignored.
 _DOCKER_BOOLEAN_FLAGS = ("-D", "--debug")
@@ -27,6 +28,7 @@ class CommandParser(argparse.ArgumentParser):
         formatter = partial(argparse.HelpFormatter, width=100)
         super().__init__(prog=f"skep {entry.name}", add_help=False, formatter_class=formatter)
         self.command = command
+        self._name = entry.name
         self.set_defaults(prog=self.prog)
         command.add_arguments(self)
         self.add_argument("-h", "--help", action="help", help="show this help, and exit")
@@ -40,6 +42,7 @@ class CommandParser(argparse.ArgumentParser):
 
     def parse_words(self, words: Sequence[str]) -> argparse.Namespace:
         """Parse the command's arguments. As in docker, flags and positionals may be interleaved."""
+        words = expand_abbreviations(self._name, words)
         args, unknown = self.parse_known_args(words)
         if unknown and any(action.nargs == argparse.REMAINDER for action in self._actions):
             # Intermixed parsing does not support REMAINDER arguments.
