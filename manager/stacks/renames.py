@@ -25,6 +25,7 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.core.hazards.addresses import Specs, build_downtime_hazard, is_server
 from manager.stacks.core.hazards.mounts import list_spec_claims
 from manager.state.core.transaction import Transaction
+from manager.state.queries.data_owners import get_scope_id
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image
@@ -98,6 +99,7 @@ def check_renamed_project(changeset: Changeset, specs: Sequence[ServiceSpec]) ->
     """Name the stack that has the database of a new stack's project.
 
     This does not block, since a staging copy looks the same, and the other stack is not changed.
+    Stacks of other scopes are left out, since the user may have no right to list them.
     """
     tx, stack = changeset.tx, changeset.stack
     if not changeset.defaults.includes(BLOCKING_HAZARDS):
@@ -113,6 +115,7 @@ def check_renamed_project(changeset: Changeset, specs: Sequence[ServiceSpec]) ->
         for c in (tx.claims if suffixes else ())
         if c.volumes
         and (c.service_name.removeprefix(c.owner), c.source.removeprefix(c.owner)) in suffixes
+        and get_scope_id(tx, c.owner) == get_scope_id(tx, stack)
     ]
     endpoints = {endpoint for spec in specs for endpoint in _list_endpoints(spec)}
     for claim in sorted(claims, key=lambda claim: -claim.meta.updated_ns):

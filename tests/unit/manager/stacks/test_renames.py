@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 from msgspec.structs import replace
 
@@ -9,6 +11,7 @@ from manager.services.remove import remove_service
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, StackSpec
+from tests.unit.manager.access.admission.harness import Teams
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, service, stack
@@ -87,3 +90,14 @@ def test_renamed_project_is_told_which_stack_has_its_database(shop) -> None:
     assert refused.Errors[-1].endswith("if the project was renamed, deploy it as shop")
     assert (copy.Hazards, hazard.Message in [note.Message for note in copy.Notes]) == ([], True)
     assert (hazard.Name, hazard.Remedy) == ("", "if the project was renamed, deploy it as shop")
+
+
+@pytest.mark.parametrize(("name", "is_named"), [("cart", True), ("blog", False)])
+def test_new_stack_learns_only_of_databases_in_its_own_scope(name, is_named) -> None:
+    with closing(Teams()) as teams:
+        teams.deploy(stack(app("db", volume("shop_pg", PATH))))
+        database = replace(app("db", volume(f"{name}_pg", PATH)), Name=f"{name}_db")
+
+        plan = teams.plan(StackSpec(Name=name, Services=[database]))
+
+    assert (plan.Errors, "shop_pg" in repr(plan)) == ([], is_named)
