@@ -30,6 +30,7 @@ from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.hazards import add_deploy_hazards, require_acceptance
+from manager.stacks.image_volumes import warn_of_unfetched_mounts
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
 from manager.stacks.phases import divide_into_steps, simulate_steps
 from manager.stacks.same_node import check_same_node
@@ -214,6 +215,7 @@ async def deploy_stack(
         with tx.savepoint():
             applied_request = apply_spec(changeset, images.pin_request(request))
             images.record(changeset)
+            warn_of_unfetched_mounts(changeset)
             add_deploy_hazards(changeset, request, baseline, backups)
             phases = divide_into_steps(changeset, applied_request, baseline)
         plan_id = _compute_plan_id(changeset, request)
@@ -254,6 +256,7 @@ def _simulate_deploy(
         applied_request = apply_spec(changeset, images.pin_request(request))
         images.record(changeset)
         warn_of_older_nodes(changeset, older_ids)
+        warn_of_unfetched_mounts(changeset)
         check_same_node(changeset, baseline)
         if changeset.defaults.includes(VOLUME_HOMES):
             changeset.plan_notes += iter_plan_notes(tx, stack, changeset.pruned_ids)

@@ -26,6 +26,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
 from skep.api.databases import get_program_image, is_database, is_database_server
+from skep.api.image_mounts import get_unpinned_source
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard, HazardKind
@@ -136,7 +137,7 @@ def _iter_claim_hazards(
         if change := _describe_change(new, mount, data, keeps_claim=keeps_claim):
             hazard = build_data_hazard(old.name, *change)
             successors = [
-                (m.Type, m.Source or "", m.Target)
+                (m.Type, get_unpinned_source(m), m.Target)
                 for m in (list_mounts(new.spec.TaskTemplate) if new else ())
                 if m.Source == mount.source or clean_target(m.Target) == mount.target
             ]

@@ -12,6 +12,7 @@ from manager.state.objects.claim import Claim
 from manager.state.queries.mounts import list_mounts
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image, is_database
+from skep.api.image_mounts import get_unpinned_source
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target, is_system_path
 from skep.api.types.claims import VolumeUse, describe_data
@@ -65,7 +66,7 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
         else:
             continue
         yield build_data_hazard(new.Name, message, remedy).as_blocking(
-            message, successor and (successor.Source, _get_subpath(successor))
+            message, successor and (get_unpinned_source(successor), _get_subpath(successor))
         )
 
 

@@ -46,3 +46,21 @@ def test_label_on_a_volume_in_use_needs_consent(shop):
 )
 def test_unsuitable_service_is_refused(shop, options, error):
     assert error in shop.plan(release(1, **options)).Errors[0]
+
+
+def test_consent_given_before_the_build_holds_for_the_built_digest(shop):
+    shop.deploy(release(1, owner=""))
+
+    assert shop.list_stops(release(2)) == shop.list_stops(release(3)) != []
+
+
+def test_plan_and_deploy_name_a_node_that_does_not_fetch_the_mounted_image(shop):
+    def select(result):
+        return [text.partition(":")[0] for text in result.Warnings if "before 0.5.0" in text]
+
+    assert select(shop.plan(release(1))) == []
+    shop.agents["w1"].wire_version = 3
+    shop.agents["w1"].connect(shop.leader)
+    shop.wait(1)
+
+    assert select(shop.plan(release(1))) == select(shop.start(release(1))) == ["service shop_nginx"]
