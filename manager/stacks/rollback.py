@@ -16,6 +16,11 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
 from manager.stacks.core.ended_backups import iter_backup_hazards
 from manager.stacks.core.exited_servers import iter_rerun_hazards
+from manager.stacks.core.hazards.failed_credentials import (
+    iter_failed_release_hazards,
+    iter_rotation_hazards,
+    list_rejected_versions,
+)
 from manager.stacks.core.history import (
     check_notes,
     find_matching_revision,
@@ -163,14 +168,19 @@ def _apply_revision(
     images: StackImages,
 ) -> None:
     """Write the objects of a revision, and warn if it differs only in secrets that are kept."""
+    tx, has_no_flag = changeset.tx, request.RestoreSecrets is None
+    rejected = list_rejected_versions(tx, changeset.stack) if has_no_flag else []
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(changeset.tx, changeset.stack, request)
     images.record(changeset)
     add_rollback_hazards(changeset, current)
+    changeset.hazards += iter_rotation_hazards(tx, rejected)
     keeps_values = any(hazard.Kind == HazardKind.CREDENTIAL for hazard in changeset.hazards)
     has_effect = changeset.changes or changeset.errors or changeset.restores_secrets
     if not has_effect and (keeps_values or target.snapshot.contents != current.contents):
         changeset.warnings.append(_ONLY_SECRETS_WARNING.format(number=target.number))
+        if keeps_values and has_no_flag:
+            changeset.hazards += iter_failed_release_hazards(tx, changeset.stack)
 
 
 def _simulate_abort(

@@ -10,12 +10,14 @@ from msgspec.structs import replace
 from manager.orchestrator.core.kept_secrets import with_current_secrets
 from manager.orchestrator.core.updater import has_unfinished_update
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.hazards.failed_credentials import describe_kept_credentials
 from manager.stacks.core.machine import fail
 from manager.stacks.core.watch import WatchVerdict, end_watch
 from manager.stacks.credentials import keep_credentials, with_deployed_secrets
 from manager.stacks.transitions import store_revision, undo_deploy, with_rollback
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import SavedService, StackRevision
+from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.labels.guards import copy_guard
 from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.http import HTTP_TARGET_PORT
@@ -51,6 +53,8 @@ def _roll_back(tx: Transaction, revision: StackRevision, reason: str) -> str:
     """
     elapsed_s = (tx.now_ns - revision.progress_ns) // SECOND_NS
     elapsed = f"{elapsed_s} s" if elapsed_s < 120 else f"{elapsed_s // 60} min"
+    if revision.defaults.includes(KEPT_VARIABLES):
+        reason = "; ".join(filter(None, (reason, describe_kept_credentials(tx, revision))))
     failed = fail(revision, f"{elapsed} after its deploy: {reason}", tx.now_ns)
     failed = _keep_later_changes(tx, replace(failed, step=None))
     with tx.savepoint():

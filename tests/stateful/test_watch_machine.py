@@ -22,6 +22,7 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import JobInProgress, StackRefused
+from manager.stacks.hazards import HazardsNotAccepted
 from manager.state.queries.stacks import find_latest, list_revisions
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import StaleVersion
@@ -89,7 +90,10 @@ class WatchMachine(RuleBasedStateMachine):
     def roll_back(self, pause_s: float) -> None:
         if self.shop.revision.Number > 1:
             with suppress(NotFound, StackRefused):
-                self.shop.roll_back()
+                try:
+                    self.shop.roll_back()
+                except HazardsNotAccepted:  # after a failed release, the user chooses the secrets
+                    self.shop.roll_back(RestoreSecrets=False)
         self.shop.wait(pause_s)
 
     @rule(command=st.sampled_from([RolloutCommand.PROMOTE, RolloutCommand.ABORT]), pause_s=pauses)
