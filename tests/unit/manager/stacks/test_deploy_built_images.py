@@ -39,7 +39,7 @@ def test_web_starts_first_beside_a_worker_of_its_digest_or_source(shop, worker, 
 def test_web_may_depend_on_its_database_through_the_migration(shop, defaults, needs, expected):
     mode = ServiceMode(ReplicatedJob=ReplicatedJob())
     migrate = service("migrate", "app:1", mode, labels={"skep.depends_on": needs} if needs else {})
-    services = release(1, 1, labels={"skep.depends_on": "migrate"}).Services
+    services = release(1, 1, labels={"skep.depends_on": "migrate:complete"}).Services
 
     shop.deploy(stack(migrate, *services), Defaults=StackDefaults(defaults))
 
