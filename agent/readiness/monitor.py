@@ -75,6 +75,7 @@ class ReadinessMonitor:
         self._web_ports: set[int] = set()
         self._started_s: float | None = None
         self._request_due_s: dict[int, float] = {}
+        self._reset_since_s: dict[int, float] = {}
 
     async def wait_ready(self, container_id: str, set_notice: Callable[[str], None]) -> str:
         """Wait until the task may get traffic, or has exited; return its regression, if any.
@@ -104,7 +105,9 @@ class ReadinessMonitor:
             while self._ports and not self._container.uses_host_network:
                 is_good = self.report and not any(p.State.is_fault for p in self.report.Ports)
                 await self._clock.sleep(
-                    _MAX_INTERVAL_S if is_good else self._get_interval_s(_MAX_INTERVAL_S)
+                    _MAX_INTERVAL_S
+                    if is_good and not self._reset_since_s
+                    else self._get_interval_s(_MAX_INTERVAL_S)
                 )
                 before = self.report
                 if (listeners := await self._list_listeners(container_id)) is not None:
@@ -216,7 +219,9 @@ class ReadinessMonitor:
             if is_web and (target := find_request_port(number, listeners)):
                 port = before.get_port(number)
                 if self._is_request_due(port):
-                    port = classify_response(number, await self._send(container_id, target))
+                    response = await self._send(container_id, target)
+                    self._track_resets(number, response)
+                    port = classify_response(number, response)
                     delay_s = self._get_interval_s(max_interval_s)
                     self._request_due_s[number] = self._clock.now_s() + delay_s
             ports.append(port)
@@ -235,11 +240,18 @@ class ReadinessMonitor:
             self.report = report
         return report
 
+    def _track_resets(self, port: int, response: bytes | None) -> None:
+        """Record an empty response, which suggests another protocol only if it persists."""
+        now_s = self._clock.now_s()
+        since_s = self._reset_since_s.pop(port, now_s)
+        if response == b"" and now_s - since_s < GRACE_S:
+            self._reset_since_s[port] = since_s
+
     def _is_request_due(self, last: PortReport) -> bool:
         """Return whether to ask again. Requests end with an answer, or with another protocol."""
         old = (self._check.baseline or ReadinessReport()).get_port(last.Port)
         is_foreign = last.State is PortState.NOT_HTTP and old.State < PortState.SERVER_ERROR
-        if is_foreign or last.State is PortState.ANSWERS:
+        if (is_foreign and last.Port not in self._reset_since_s) or last.State is PortState.ANSWERS:
             return False
         return self._clock.now_s() >= self._request_due_s.get(last.Port, 0)
 

@@ -63,6 +63,8 @@ def describe_fault(report: ReadinessReport, number: int) -> str:
             return f"accepts connections on {name}, but gives no HTTP response to GET /"
         case PortState.SERVER_ERROR:
             return f"answers GET / on {name} with the status {port.Status}"
+        case PortState.CLOSED if number == ANY_PORT:
+            return "listens on no TCP port: if it uses a Unix socket, set skep.readiness=off"
         case _:
             others = sorted(
                 {*report.OtherPorts, *(p.Port for p in report.Ports if p.State.is_open)}

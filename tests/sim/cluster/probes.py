@@ -3,6 +3,7 @@
 BIND:          the listeners, such as `127.0.0.1:80 0.0.0.0:81`; by default its published ports.
 OPENS_AFTER:   the seconds until it listens.
 LOADS_AFTER:   the seconds until it answers requests.
+RESETS_FOR:    the seconds for which it resets connections.
 STATUS:        the status of its responses.
 """
 
@@ -48,6 +49,8 @@ class SimulatedProbes:
     async def send(self, container_id: str, _port: int, _request: bytes) -> bytes:
         container = self._get(container_id)
         container.requests += 1
+        if get_wait_s(container, "RESETS_FOR"):
+            return b""
         await asyncio.sleep(get_wait_s(container, "LOADS_AFTER"))
         status = container.variables.get("STATUS", "200")
         return f"HTTP/1.1 {status}".encode() if container.is_running else b""

@@ -207,6 +207,50 @@ async def test_first_deploy_and_status_name_an_unreachable_service(cluster):
     assert await list_findings(cluster) == [("error", f"task site_web.1 {fault}")]
 
 
+@pytest.mark.parametrize(
+    ("options", "level"),
+    [
+        ({}, "error"),
+        ({"defaults": "0.4.0"}, "warning"),
+        ({"defaults": "0.4.0", "BIND": "127.0.0.1:5678"}, "error"),
+    ],
+)
+@simulated(managers=1)
+async def test_unused_published_port_is_only_a_warning_with_old_defaults(cluster, options, level):
+    await deploy(cluster, ports=[5678], **options)
+    await asyncio.sleep(45)
+
+    assert [found for found, _ in await list_findings(cluster)] == [level]
+
+
+@simulated(managers=1)
+async def test_move_to_a_unix_socket_names_the_label_that_allows_it(cluster):
+    web = {"ports": [], "container": {"Args": ["gunicorn", "app"]}}
+    await deploy(cluster, **web)
+
+    assert "skep.readiness=off" in await deploy(cluster, **web, BIND="")
+    assert await deploy(cluster, **web, BIND="", labels={"skep.readiness": "off"}) == ""
+
+
+@simulated(managers=1)
+async def test_reset_connection_does_not_lower_the_baseline(cluster):
+    await deploy(cluster, RESETS_FOR=2)
+
+    assert "status 500" in await deploy(cluster, STATUS=500)
+
+
+@simulated(managers=1)
+async def test_requests_end_if_a_port_resets_every_connection(cluster):
+    await deploy(cluster, RESETS_FOR=1000)
+    await asyncio.sleep(45)
+    ((_, container),) = cluster.list_running()
+    before = container.requests
+
+    await asyncio.sleep(90)
+
+    assert container.requests == before
+
+
 @simulated(managers=1)
 async def test_label_switches_the_check_off(cluster):
     await deploy(cluster)
