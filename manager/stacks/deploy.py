@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import hmac
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
@@ -21,6 +20,7 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_rejection
 from manager.stacks.core.admission import check_deadline, check_stack_spec
+from manager.stacks.core.digests import compute_keyed_digest
 from manager.stacks.core.first_starts import forget_interruptions
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
@@ -47,7 +47,7 @@ from manager.state.queries.stacks import find_latest
 from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
 from skep.api.access.rights import Rights
-from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, VOLUME_HOMES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
@@ -182,7 +182,9 @@ async def _plan(env: RolloutsEnv, request: StackDeployRequest, images: StackImag
     older_ids = set(list_older_node_ids(env.store.view().unfiltered))
     try:
         return await env.store.dry_run(
-            lambda tx: _simulate_deploy(tx, request, images, env.rollout_collector(), older_ids)
+            lambda tx: _simulate_deploy(
+                tx, request, images, env.rollout_collector(), older_ids, env.rights
+            )
         )
     except ChangeTooLarge as error:
         raise InvalidArgument(
@@ -216,7 +218,7 @@ async def deploy_stack(
             applied_request = apply_spec(changeset, images.pin_request(request))
             images.record(changeset)
             warn_of_unfetched_mounts(changeset)
-            add_deploy_hazards(changeset, request, baseline, backups)
+            add_deploy_hazards(changeset, request, baseline, backups, env.rights)
             phases = divide_into_steps(changeset, applied_request, baseline)
         plan_id = _compute_plan_id(changeset, request)
         if request.PlanID not in ("", plan_id):
@@ -247,6 +249,7 @@ def _simulate_deploy(
     images: StackImages,
     collector: RolloutCollector | None,
     older_ids: set[str],
+    rights: Rights | Unrestricted,
 ) -> StackPlan:
     stack = request.Spec.Name
     changeset = Changeset(tx, stack, "", collector)
@@ -261,7 +264,7 @@ def _simulate_deploy(
         if changeset.defaults.includes(VOLUME_HOMES):
             changeset.plan_notes += iter_plan_notes(tx, stack, changeset.pruned_ids)
         changes = forecast_changes(changeset)
-        add_deploy_hazards(changeset, request, baseline, backups)
+        add_deploy_hazards(changeset, request, baseline, backups, rights)
         phases = divide_into_steps(changeset, applied_request, baseline)
     plan_id = _compute_plan_id(changeset, request)
     notes = [*request.Notes, *changeset.plan_notes]
@@ -327,9 +330,7 @@ def _compute_plan_id(changeset: Changeset, request: StackDeployRequest) -> str:
     new_names = {c.Name for c in changeset.changes if (c.Kind, c.Action) == ("service", "create")}
     new_specs = [spec for spec in request.Spec.Services if spec.Name in new_names]
     content += msgspec.json.encode(new_specs, order="deterministic")
-    # Use an HMAC: the id appears in logs, and must not help anyone guess redacted variable values.
-    key = "".join(cluster.root.key or cluster.root.manager_token for cluster in tx.clusters)
-    return hmac.new(key.encode(), content, "sha256").hexdigest()[:_PLAN_ID_LENGTH]
+    return compute_keyed_digest(tx, content)[:_PLAN_ID_LENGTH]
 
 
 def _summarize(changes: Sequence[StackChange]) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from manager.access.admission.core.references import iter_unreadable_ids
 from manager.services.core.backup_settings import BackupSettings
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.ended_backups import iter_backup_hazards
@@ -14,12 +15,15 @@ from manager.stacks.core.hazards.addresses import Specs, iter_host_hazards, iter
 from manager.stacks.core.hazards.checkout import find_checkout_hazard
 from manager.stacks.core.hazards.databases import iter_database_hazards
 from manager.stacks.core.hazards.mounts import iter_mount_hazards, iter_removal_hazards
+from manager.stacks.core.hazards.variables import hide_contents
 from manager.stacks.core.history import list_deployed_commits
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.renames import check_renamed_project, iter_empty_successor_hazards
 from manager.state.objects.stack import StackSnapshot
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.volume_ids import VolumeID
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
 from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, describe_stop, list_unaccepted
@@ -35,6 +39,7 @@ def add_deploy_hazards(
     request: StackDeployRequest,
     baseline: StackSnapshot,
     backups: Mapping[VolumeID, BackupSettings],
+    rights: Rights | Unrestricted,
 ) -> None:
     """Compare the written stack with its baseline, and with its earlier backup settings."""
     tx = changeset.tx
@@ -44,6 +49,9 @@ def add_deploy_hazards(
     if changeset.errors or not changeset.changes:  # a refused service would look like a removed one
         return
     before, after = _list_specs(changeset, baseline)
+    if rights is not UNRESTRICTED:
+        before = _hide_unreadable(changeset, rights, before)
+        after = _hide_unreadable(changeset, rights, after)
     _add_data_hazards(changeset, before, after)
     removed = [s for n, s in before.items() if n not in after and n not in changeset.successors]
     changeset.hazards += iter_removal_hazards(tx, removed, after.values())
@@ -96,6 +104,14 @@ def _list_specs(changeset: Changeset, baseline: StackSnapshot) -> tuple[Specs, S
     target = take_snapshot(changeset.tx, changeset.stack, without_ids=changeset.pruned_ids)
     before, after = ({n: saved.spec for n, saved in s.services.items()} for s in (baseline, target))
     return before, after
+
+
+def _hide_unreadable(changeset: Changeset, rights: Rights, specs: Specs) -> Specs:
+    """Keep hazards from confirming guesses: admission checks neither old nor unchanged specs."""
+    return {
+        name: hide_contents(spec, iter_unreadable_ids(changeset.tx, rights, changeset.stack, spec))
+        for name, spec in specs.items()
+    }
 
 
 def _list_volumes(specs: Specs) -> set[str]:

@@ -19,7 +19,7 @@ from manager.stacks.core.exited_servers import iter_rerun_hazards
 from manager.stacks.core.hazards.failed_credentials import (
     iter_failed_release_hazards,
     iter_rotation_hazards,
-    list_rejected_versions,
+    iter_unproven_versions,
 )
 from manager.stacks.core.history import (
     check_notes,
@@ -169,12 +169,12 @@ def _apply_revision(
 ) -> None:
     """Write the objects of a revision, and warn if it differs only in secrets that are kept."""
     tx, has_no_flag = changeset.tx, request.RestoreSecrets is None
-    rejected = list_rejected_versions(tx, changeset.stack) if has_no_flag else []
+    unproven = [*iter_unproven_versions(tx, changeset.stack)] if has_no_flag else []
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(changeset.tx, changeset.stack, request)
     images.record(changeset)
     add_rollback_hazards(changeset, current)
-    changeset.hazards += iter_rotation_hazards(tx, rejected)
+    changeset.hazards += iter_rotation_hazards(tx, unproven)
     keeps_values = any(hazard.Kind == HazardKind.CREDENTIAL for hazard in changeset.hazards)
     has_effect = changeset.changes or changeset.errors or changeset.restores_secrets
     if not has_effect and (keeps_values or target.snapshot.contents != current.contents):

@@ -72,6 +72,18 @@ def check_new_secrets_and_configs(view: View, rights: Rights, spec: ServiceSpec)
             rights.require("use", kind, get_owner(item), name)
 
 
+def iter_unreadable_ids(
+    tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec
+) -> Iterator[str]:
+    """Yield the ids of a spec's secrets and configs that the user could not give to a task."""
+    for item in iter_secrets_and_configs(tx, spec):
+        try:
+            rights.require("update", "service", stack)
+            _check_secret_or_config(tx, rights, stack, item)
+        except PermissionDenied:
+            yield item.id
+
+
 def iter_used_objects(view: View, spec: ServiceSpec) -> Iterator[tuple[ListedKind, str, str]]:
     """Yield the kind, name and owner of each stored secret, config and network of a spec."""
     for item in iter_secrets_and_configs(view, spec):

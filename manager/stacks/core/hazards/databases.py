@@ -8,7 +8,9 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from manager.orchestrator.claims.core.hazards import build_data_hazard, runs_database
-from manager.stacks.core.hazards.variables import read_variables
+from manager.stacks.core.digests import compute_keyed_digest
+from manager.stacks.core.hazards.variables import hide_contents, read_variables
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.queries.mounts import list_mounts
 from manager.trust.core.checks import get_image
@@ -52,7 +54,6 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
             f"{setting} names another data directory, so the database starts without its data",
             f"take back the change of {setting}, or move the files first",
         ).as_blocking(old_directory, new_directory)
-        return
     if names := _list_changed_settings(identity, before, after):
         yield Hazard(
             Kind=HazardKind.CREDENTIAL.value,
@@ -61,7 +62,15 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
             "first start: clients that use the new value cannot connect",
             Remedy="change it in the database first, as with PostgreSQL's ALTER ROLE or ALTER "
             "DATABASE, or leave the variable as it is",
-        ).as_blocking(*names)
+        ).as_blocking(*names, _digest_values(tx, new, names))
+
+
+def _digest_values(tx: Transaction, spec: ServiceSpec, names: list[str]) -> str:
+    # A driver may give each request another value, which no name could accept.
+    secrets = filter(None, map(tx.secrets.get, list_secret_and_config_ids(spec.TaskTemplate)))
+    variables = read_variables(tx, hide_contents(spec, (s.id for s in secrets if s.spec.Driver)))
+    values = [spec.Name, *(variables.get(name, "") for name in names)]
+    return compute_keyed_digest(tx, "\0".join(values).encode())
 
 
 def _keeps_files(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> bool:

@@ -1,15 +1,19 @@
-"""Find the credentials that a rollback keeps although a rotation or release with them failed."""
+"""Find the credentials that a rollback keeps although they have failed or are still untested."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from msgspec import Struct
+
 from manager.orchestrator.core.kept_variables import list_differing_variables
 from manager.secrets.core.variables import join_variable_names
 from manager.state.core.secret_references import references_any
 from manager.state.core.transaction import Transaction
+from manager.state.objects.rollout import RolloutState
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision
+from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_current_since_ns,
@@ -21,33 +25,49 @@ from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import DeployState, WatchState
 
 
-def list_rejected_versions(tx: Transaction, stack: str) -> list[tuple[str, Secret]]:
-    """Return the name of each service that has gone back from a rotation, with its new version."""
-    return [
-        (service.spec.Name, newest)
-        for service in list_services(tx, stack)
-        for newest in find_newest_versions(tx, service.spec.TaskTemplate).values()
-        if service.job is None and isinstance(newest, Secret)
-        # A deploy does not offer its new version to the services of other stacks.
-        if newest.records and newest.records[-1].cause is not Cause.STACK_DEPLOY
-    ]
+class UnprovenVersion(Struct, frozen=True):
+    """A secret's newest version, which a service has gone back from or still tests in a canary."""
+
+    service_name: str
+    secret: Secret
+    is_in_canary: bool
 
 
-def iter_rotation_hazards(
-    tx: Transaction, rejected: Iterable[tuple[str, Secret]]
-) -> Iterator[Hazard]:
-    """Yield a blocking hazard for each rejected version that a rollback has written."""
-    for name, version in rejected:
-        service, secret = tx.services.find(name=name), version.spec.Name
-        if service is not None and references_any(service.spec.TaskTemplate, {version.id}):
+def iter_unproven_versions(tx: Transaction, stack: str) -> Iterator[UnprovenVersion]:
+    """Yield the rotated secrets that the stable tasks of a stack's services do not have."""
+    for service in (s for s in list_services(tx, stack) if s.job is None):
+        stable, rollout = service, active_rollout(tx, service.id)
+        if rollout is not None and rollout.state is not RolloutState.BAKING:
+            stable = stable_service(tx, service, rollout)
+        for newest in find_newest_versions(tx, stable.spec.TaskTemplate).values():
+            # A deploy does not offer its new version to the services of other stacks.
+            if (
+                isinstance(newest, Secret)
+                and newest.records
+                and newest.records[-1].cause is not Cause.STACK_DEPLOY
+            ):
+                is_in_canary = references_any(service.spec.TaskTemplate, {newest.id})
+                yield UnprovenVersion(service.spec.Name, newest, is_in_canary)
+
+
+def iter_rotation_hazards(tx: Transaction, unproven: Iterable[UnprovenVersion]) -> Iterator[Hazard]:
+    """Yield a blocking hazard for each unproven version that a rollback has written."""
+    for version in unproven:
+        service, secret = tx.services.find(name=version.service_name), version.secret.spec.Name
+        if service is not None and references_any(service.spec.TaskTemplate, {version.secret.id}):
+            newest = f"the newest version of secret {secret}"
+            message = (
+                f"it has gone back from {newest}, and gets that version again without a canary"
+            )
+            if version.is_in_canary:
+                message = f"only its canary has {newest}, and all its tasks get that version"
             yield Hazard(
                 Kind=HazardKind.CREDENTIAL.value,
-                Object=f"service {name}",
-                Message=f"it has gone back from the newest version of secret {secret}, and gets "
-                "that version again without a canary",
+                Object=f"service {version.service_name}",
+                Message=message,
                 Remedy=f"first undo the rotation with `skep secret rollback {secret}`, or add "
                 "--keep-secrets if that version works",
-            ).as_blocking("rejected", version.id)
+            ).as_blocking(message, version.secret.id)
 
 
 def iter_failed_release_hazards(tx: Transaction, stack: str) -> Iterator[Hazard]:

@@ -77,10 +77,11 @@ def iter_removal_hazards(
     mounted = {mount.Source for spec in kept for mount in list_mounts(spec.TaskTemplate)}
     for old in removed:
         claimed = {volume for claim in list_spec_claims(tx, old) for volume in claim.volumes}
+        image = get_program_image(get_image(old), old.Labels)
         for mount in list_mounts(old.TaskTemplate):
             data = to_data_mount(old, 1, mount)
             is_covered = mount.Source in mounted or (data is not None and data.source in claimed)
-            is_data = not mount.ReadOnly and _holds_data(get_image(old), mount)
+            is_data = not mount.ReadOnly and _holds_data(image, mount)
             if mount.Source and is_data and not is_covered:
                 message = f"it is removed, and leaves {describe_data(mount.Source)}"
                 hazard = build_data_hazard(old.Name, message, suggest_keeping_data(mount.Source))

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 
+from msgspec.structs import replace
+
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from skep.api.env_files import parse_env_secret
 from skep.api.errors import InvalidArgument
@@ -39,3 +43,9 @@ def read_content(tx: Transaction, source: VariableSource) -> str:
     if stored is None or not stored.spec.Data:
         return f"<{source.name}>"
     return stored.spec.Data.decode(errors="replace")
+
+
+def hide_contents(spec: ServiceSpec, version_ids: Iterable[str]) -> ServiceSpec:
+    """Return a spec in which these secrets and configs read as placeholders."""
+    ids = dict.fromkeys(version_ids, "hidden")
+    return replace(spec, TaskTemplate=replace_version_ids(spec.TaskTemplate, ids)) if ids else spec

@@ -6,9 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from manager.stacks import deploy
+from manager.stacks.core.hazards.mounts import iter_removal_hazards
 from manager.stacks.hazards import HazardsNotAccepted
 from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
@@ -254,3 +257,34 @@ def test_second_replica_of_an_unknown_program_with_data_blocks(running) -> None:
     (stop,) = list_stops(running.plan(stack(db(), web(count=2))))
 
     assert stop.startswith("data:web: its replicas would all write")
+
+
+def test_new_data_directory_does_not_hide_a_new_password(running) -> None:
+    spec = stack(db(env=[f"PGDATA={PATH}/17", "POSTGRES_PASSWORD=new"]), web())
+
+    assert [name.partition(":")[0] for name in running.list_stops(spec)] == ["data", "credential"]
+
+
+def test_removed_built_database_blocks_for_its_folder(shop) -> None:
+    folder = Mount(Type="bind", Source="/srv/rows", Target="/pgdata")
+    built = db([folder], labels={"skep.built-database": "postgres"})
+
+    hazards = shop.call(shop.env.store.dry_run(lambda tx: [*iter_removal_hazards(tx, [built], [])]))
+
+    assert [h.Message for h in hazards] == ["it is removed, and leaves the folder /srv/rows"]
+
+
+def test_name_accepts_no_other_password(running) -> None:
+    names = running.list_stops(stack(SECRET_DB, web(), key=b"new"))
+
+    assert running.list_stops(stack(SECRET_DB, web(), key=b"typo")) != names
+
+
+def test_name_accepts_a_password_that_each_request_generates(shop) -> None:
+    shop.deploy(stack(db()))
+    secret = SecretSpec(Name="shop_key", Driver=Driver(Name="generate"))
+    spec = replace(stack(SECRET_DB), Secrets=[secret])
+
+    [name] = shop.list_stops(spec)
+
+    assert shop.deploy(spec, Accept=[name]) is DEPLOYED

@@ -56,11 +56,15 @@ def test_failed_watch_period_names_the_kept_credentials_and_stops_an_empty_rollb
     assert running(shop) == ("v1", "PASS=right", b"right")
 
 
-def abort_rotation(shop, **options):
+def start_rotation(shop, **options):
     for image in ("v1", "v2"):
         shop.deploy(release(image, "old", CANARY), SkipCanary=True, **options)
     shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_key", b"new", SYSTEM))
     shop.wait(60)
+
+
+def abort_rotation(shop, **options):
+    start_rotation(shop, **options)
     shop.control("web", RolloutCommand.ABORT)
     shop.wait(60)
 
@@ -80,3 +84,28 @@ def test_aborted_rotation_stops_no_rollback_with_older_defaults(shop):
     abort_rotation(shop, Defaults=StackDefaults.V0_4)
 
     assert shop.roll_back() is DeployState.DEPLOYED
+
+
+@pytest.mark.parametrize(("restores", "key"), [(True, b"old"), (False, b"new")])
+def test_rollback_during_a_rotations_canary_stops_until_a_flag_chooses(shop, restores, key):
+    start_rotation(shop)
+
+    with pytest.raises(HazardsNotAccepted, match="only its canary has the newest version"):
+        shop.roll_back()
+    shop.roll_back(RestoreSecrets=restores)
+
+    assert running(shop) == ("v1", "PASS=old", key)
+
+
+@pytest.mark.parametrize(("restores", "password"), [(None, "new"), (True, "old")])
+def test_password_of_a_superseded_deploy_goes_back_only_on_request(shop, restores, password):
+    shop.deploy(release("v1", "old"))
+    shop.start(release("v2", "new"))
+    shop.wait(2)
+    shop.update("web", with_container(shop.get("web").spec, Image="v3"))
+    shop.wait(120)
+    assert shop.revision.State is DeployState.SUPERSEDED
+
+    shop.roll_back(RestoreSecrets=restores)
+
+    assert running(shop) == ("v1", f"PASS={password}", password.encode())

@@ -1,5 +1,7 @@
 """Tables without a rule, and the writes of a stack's deploy during and after its request."""
 
+from base64 import b64encode
+
 import pytest
 
 from manager.networks.operations import remove_network
@@ -174,3 +176,37 @@ def test_prune_spares_an_object_that_was_moved_meanwhile(teams):
         ("moved", "blog"),
         ("shop_web", "shop"),
     ]
+
+
+def list_stops(teams, user, *services, **parts):
+    request = StackDeployRequest(Spec=StackSpec(Name="shop", Services=[*services], **parts))
+    plan = teams.call(plan_stack(teams.env_of(user), request))
+    assert plan.Errors == []
+    return [hazard.Kind for hazard in plan.Hazards if hazard.Name]
+
+
+@pytest.mark.parametrize(("name", "stops"), [("shared", ["downtime"]), ("private", [])])
+def test_plan_finds_hosts_only_in_secrets_that_the_user_may_use(teams, name, stops):
+    teams.add_secret("root", name, {"Data": b64encode(b"http://api/").decode()})
+    networks = [NetworkCreateRequest(Name="shop_back")]
+    web = teams.build("shop_web", network("shop_back"), secret(name))
+    teams.start_as(
+        "root", web, teams.build("shop_api", network("shop_back", "api")), Networks=networks
+    )
+    teams.settle()
+    api = teams.build("shop_api", network("shop_back"))
+
+    assert list_stops(teams, "root", web, api, Networks=networks) == ["downtime"]
+    assert list_stops(teams, "alice", web, api, Networks=networks) == stops
+
+
+@pytest.mark.parametrize(("name", "stops"), [("shared", []), ("private", ["credential"])])
+def test_plan_compares_a_password_only_with_secrets_that_the_user_may_use(teams, name, stops):
+    teams.add_secret("root", name)
+    rows = mount("volume", "shop_rows", "/var/lib/postgresql/data")
+    from_file = container(Env=[f"POSTGRES_PASSWORD_FILE=/run/secrets/{name}"])
+    teams.start_as("root", teams.build("shop_db", rows, secret(name), from_file))
+    teams.settle()
+    plain = teams.build("shop_db", rows, container(Env=["POSTGRES_PASSWORD=value"]))
+
+    assert list_stops(teams, "alice", plain) == stops
