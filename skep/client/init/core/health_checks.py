@@ -18,8 +18,8 @@ _MAY_CHANGE_PORT: Final = re.compile(r"port|bind|listen|^-[pP]|\.conf\b")
 
 # Any status below 500 passes, since `/` may redirect, need a login or not exist.
 _PYTHON: Final = (
-    "python3 -c \"import http.client as h; c = h.HTTPConnection('127.0.0.1:PORT'); "
-    "c.request('GET', '/'); exit(c.getresponse().status >= 500)\""
+    "python3 -c \"import socket; s = socket.create_connection(('127.0.0.1', PORT)); "
+    "s.send(b'GET / HTTP/1.0\\r\\n\\r\\n'); exit(int(s.makefile('rb').read().split()[1]) >= 500)\""
 )
 _NODE: Final = (
     "node -e \"http.get('http://127.0.0.1:PORT/', r => process.exit(+(r.statusCode >= 500)))\""
