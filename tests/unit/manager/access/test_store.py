@@ -126,7 +126,9 @@ def list_targets(stack: str) -> list[tuple[Operation, str]]:
     targets = []
     for row in rows:
         ref = refs.get(row.path.split("/")[1], f"{stack}_x")
-        targets.append((row, row.path.format(id=ref, name=ref, number=1, verb="abort")))
+        targets.append(
+            (row, row.path.format(id=ref, name=ref, number=1, verb="abort", variable="KEY"))
+        )
     return targets
 
 

@@ -8,6 +8,7 @@ from skep.api.errors import Conflict, NotFound
 from skep.process.times import HOUR_NS, to_api_time
 from tests.unit.manager.data.restores.world import find_other
 from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.stacks.harness import stack
 
 NAMES = ["shop_pg", "shop_wal"]
 PG, WAL = volume("shop_pg"), volume("shop_wal", "/wal")
@@ -97,7 +98,8 @@ def test_older_level_creates_only_the_named_volume(world, home):
 
 
 def test_volume_that_now_serves_another_service_is_left_alone(world, home):
-    world.run(app("db", PG), app("other", WAL))
+    services = app("db", PG), app("other", WAL)
+    world.run(*services, Accept=world.list_stops(stack(*services)))
 
     world.restore("shop_pg", Replace=True)
 

@@ -15,7 +15,9 @@ async def test_http_service_has_its_requests_of_the_last_minute(harness):
     assert round(traffic["RequestsPerSecond"]) == 20
     assert traffic["Requests"] == 5 * traffic["Errors"] == traffic["Status2xx"] * 1.25
     assert (traffic["LatencyP50Ms"], services["web"]["TrafficReason"]) == (8.5, "")
-    assert services["web"]["TrafficByRevision"] == [{"Revision": 1, "Traffic": traffic}]
+    assert services["web"]["TrafficByRevision"] == [
+        {"Revision": 1, "Traffic": traffic, "Release": None}
+    ]
     assert services["shop_db"]["Traffic"] is None
 
 
