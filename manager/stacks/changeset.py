@@ -49,6 +49,7 @@ class Changeset:
     notes:       an object and a text for each guard that stays or returns when a deploy is undone.
     plan_notes:  the guesses, and the differences from Compose, that the plan shows.
     kept_ids:    the secrets and configs that guards name, which stay when a deploy is undone.
+    changed_databases:  the database services that get another password.
     """
 
     tx: Transaction
@@ -77,6 +78,7 @@ class Changeset:
     notes: list[tuple[str, str]] = field(default_factory=list)
     plan_notes: list[PlanNote] = field(default_factory=list)
     kept_ids: set[str] = field(default_factory=set)
+    changed_databases: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         # Read this first: after any write, a new stack looks as if Docker had created it.

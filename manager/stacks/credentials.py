@@ -15,6 +15,7 @@ from manager.orchestrator.claims.core.hazards import runs_database
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.expiry import inherit_labels
+from manager.secrets.core.revocations import has_revoked_data, reject_revoked_data
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import (
     differs_only_in_settings,
@@ -26,6 +27,7 @@ from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hazards.databases import is_init_variable
 from manager.stacks.core.hotfix import find_in_progress, is_replaced_by_active_deploy
+from manager.stacks.core.members import take_snapshot
 from manager.stacks.variables import with_deployed_variables
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
@@ -45,17 +47,18 @@ from manager.state.queries.secret_versions import (
     get_original_name,
     list_older_versions,
 )
-from manager.state.queries.stacks import find_latest, list_services
+from manager.state.queries.stacks import list_services
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
 from skep.api.behavior_changes.v0_5 import ENV_SECRET_SETTINGS
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
+from skep.api.types.contents import Cause
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
-from skep.api.types.stacks import DeployState, StackDeployRequest
+from skep.api.types.stacks import StackDeployRequest
 
 _DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 
@@ -85,13 +88,15 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         tx, changeset.stack, current, spec.Data
     ):
         return spec
+    way_back = "To return to the outdated value, add --restore-secrets"
+    if has_revoked_data(tx, changeset.stack, spec.Data):
+        way_back = "The outdated value is revoked"
     _add_hazard(
         changeset,
         f"secret {name}",
         f"the file's value is outdated and is not deployed: it is that of version {stale_version}. "
         f"The services keep the present value, version {get_number(tx.secrets, current)}",
-        "put the present value into the file, or declare the secret `external`. To return to the "
-        "outdated value, add --restore-secrets",
+        f"put the present value into the file, or declare the secret `external`. {way_back}",
     )
     if current.spec.Driver is not None:  # keep the current labels, which configure the driver
         return current.spec
@@ -111,14 +116,6 @@ def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnap
         contents=[_keep_secret(changeset, saved) for saved in snapshot.contents],
         services={name: _keep_registry_auth(changeset, s) for name, s in snapshot.services.items()},
     )
-
-
-def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
-    """Make a rollback of the deploy in progress keep the secrets that the deploy has changed."""
-    revision = find_latest(tx, stack)
-    if revision is None or revision.state not in (DeployState.DEPLOYING, DeployState.PAUSED):
-        return
-    tx.stack_revisions.update(with_deployed_secrets(tx, revision))
 
 
 def keep_guard_secrets(changeset: Changeset, revision: StackRevision) -> StackRevision:
@@ -146,7 +143,7 @@ def with_deployed_secrets(
     only_ids:  the current versions to keep; None for all, and for plain variables too.
     """
     if only_ids is None:
-        revision = with_deployed_variables(tx, revision)
+        revision = with_deployed_variables(tx, revision, take_snapshot(tx, revision.stack))
     current_by_old_id: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
@@ -154,9 +151,10 @@ def with_deployed_secrets(
         if current and current.id != saved.id and (only_ids is None or current.id in only_ids):
             current_by_old_id[saved.id] = current
     new_ids = {old_id: current.id for old_id, current in current_by_old_id.items()}
+    earlier_ids = _map_kept_versions(tx, revision.baseline) if only_ids is None else {}
 
     def keep(saved: SavedService) -> SavedService:
-        template = replace_version_ids(saved.spec.TaskTemplate, new_ids)
+        template = replace_version_ids(saved.spec.TaskTemplate, earlier_ids | new_ids)
         return replace(saved, spec=replace(saved.spec, TaskTemplate=template))
 
     baseline = replace(
@@ -171,6 +169,20 @@ def with_deployed_secrets(
     )
     created_ids = [id_ for id_ in revision.created_ids if id_ not in new_ids.values()]
     return replace(revision, baseline=baseline, created_ids=created_ids)
+
+
+def _map_kept_versions(tx: Transaction, baseline: StackSnapshot) -> dict[str, str]:
+    """Map the secrets of a later step's services to the versions that earlier steps have kept."""
+    kept_ids = {saved.id for saved in baseline.contents}
+    return {
+        old_id: newest.id
+        for saved in baseline.services.values()
+        for old_id, newest in find_newest_versions(tx, saved.spec.TaskTemplate).items()
+        if isinstance(newest, Secret)
+        and newest.id in kept_ids
+        and newest.records
+        and newest.records[-1].cause is Cause.STACK_DEPLOY
+    }
 
 
 def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
@@ -293,6 +305,7 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, data: bytes) 
     older = list_older_versions(tx.secrets, current.spec.Name)
     names = list_reverted_variables(tx.secrets, current, data)
     if names and not any(_has_rotation_failed(changeset, current, v.spec.Data) for v in older):
+        reject_revoked_data(tx, changeset.stack, data)  # no flag brings such a value back
         raise Conflict(
             f"its file has values that a rotation has replaced ({join_variable_names(names)}): put "
             "the present values into the file, or add --restore-secrets to return to the old ones"

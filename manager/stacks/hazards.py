@@ -18,6 +18,7 @@ from manager.stacks.core.hazards.mounts import iter_mount_hazards, iter_removal_
 from manager.stacks.core.hazards.variables import hide_contents
 from manager.stacks.core.history import list_deployed_commits
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.new_credentials import review_password_changes
 from manager.stacks.renames import check_renamed_project, iter_empty_successor_hazards
 from manager.state.objects.stack import StackSnapshot
 from manager.state.queries.mounts import list_mounts
@@ -53,6 +54,7 @@ def add_deploy_hazards(
         before = _hide_unreadable(changeset, rights, before)
         after = _hide_unreadable(changeset, rights, after)
     _add_data_hazards(changeset, before, after)
+    review_password_changes(changeset, before, after)
     removed = [s for n, s in before.items() if n not in after and n not in changeset.successors]
     changeset.hazards += iter_removal_hazards(tx, removed, after.values())
     declared = {spec.Name for spec in request.Spec.Services}

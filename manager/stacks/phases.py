@@ -35,6 +35,7 @@ from manager.state.queries.secret_versions import T, get_current_since_ns, get_o
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
 from skep.api.behavior_changes.v0_4 import IMAGE_PHASE
+from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.labels.table.services import Condition
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import (
@@ -198,13 +199,18 @@ def _add_writes(
 ) -> list[DeployStep]:
     """Assign each changed object to the first step that uses it, or else to the last step."""
     unwritten = {(c.Kind, c.Name) for c in changeset.changes if c.Action != "remove"}
+    # A rollback can keep only the secrets that exist, so the first step writes them all.
+    may_keep = changeset.changed_databases or (
+        request.RestoreSecrets is False and changeset.defaults.includes(KEPT_VARIABLES)
+    )
+    secrets = {key for key in unwritten if key[0] == "secret" and may_keep}
     result = []
     for step in steps:
         services = [changed[name] for name in changed.keys() & {*step.services, *early}]
         keys = (
             unwritten
             if step is steps[-1]
-            else unwritten & _collect_object_keys(changeset.tx, services)
+            else unwritten & (secrets | _collect_object_keys(changeset.tx, services))
         )
         if step.backups:  # nothing may change yet, except the secrets that the backups need
             keys = unwritten & {("secret", backup.repository) for backup in step.backups}

@@ -32,11 +32,11 @@ from manager.stacks.core.history import (
 from manager.stacks.core.hotfix import find_in_progress
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
-from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.forecast import forecast_changes
-from manager.stacks.hazards import add_rollback_hazards, require_acceptance
+from manager.stacks.hazards import HazardsNotAccepted, add_rollback_hazards, require_acceptance
 from manager.stacks.images import StackImages, check_snapshot_images
+from manager.stacks.new_credentials import choose_credentials, iter_abort_hazards, record_choice
 from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
@@ -47,7 +47,7 @@ from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.behavior_changes.v0_5 import HURRIED_ROLLBACKS
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.hazards import HazardKind
+from skep.api.types.hazards import HazardKind, describe_stop, list_unaccepted
 from skep.api.types.stacks import (
     ABORTED_BY,
     ROLLBACK_SUMMARY,
@@ -101,13 +101,16 @@ async def roll_back_stack(
         return record_notes(tx, stack, start(tx), request)
 
     def start(tx: Transaction) -> StackDeployResponse:
-        if request.RestoreSecrets is False:
-            keep_deployed_secrets(tx, stack)
-        if not request.Revision and (number := _abort(tx, stack, principal.author)):
+        warnings = record_choice(tx, stack, request.RestoreSecrets)
+        if not request.Revision and (number := _abort(tx, stack, request, principal.author)):
             _make_rollbacks_immediate(tx, stack, request)
             hazards = plan.Hazards if plan.IsAborted else []
             return StackDeployResponse(
-                Revision=number, IsAborted=True, Hazards=hazards, Defaults=plan.Defaults
+                Revision=number,
+                IsAborted=True,
+                Warnings=warnings,
+                Hazards=hazards,
+                Defaults=plan.Defaults,
             )
         check_idle(tx, stack)
         if plan.Errors:
@@ -186,15 +189,20 @@ def _apply_revision(
 def _simulate_abort(
     tx: Transaction, stack: str, request: StackRollbackRequest
 ) -> StackRollbackPlan:
-    """Plan to abort the running deploy. An abort is never refused, so errors become warnings."""
-    if request.RestoreSecrets is False:
-        keep_deployed_secrets(tx, stack)
+    """Plan to abort the running deploy. It goes as far as it can, so errors become warnings."""
+    warnings = record_choice(tx, stack, request.RestoreSecrets)
     revision = find_latest(tx, stack)
     assert revision is not None
     if revision.state is DeployState.ROLLING_BACK:
         return StackRollbackPlan(
-            Stack=stack, Revision=revision.number, IsAborted=True, Defaults=revision.defaults
+            Stack=stack,
+            Revision=revision.number,
+            IsAborted=True,
+            Warnings=warnings,
+            Defaults=revision.defaults,
         )
+    blocking = [*iter_abort_hazards(tx, revision)]
+    revision, notes = choose_credentials(tx, revision)
     removals = [*iter_removals(tx, revision)]
     backups = list_backup_settings(tx)
     changeset = undo_deploy(tx, revision)
@@ -206,9 +214,9 @@ def _simulate_abort(
         plan,
         IsAborted=True,
         Changes=[*plan.Changes, *removals],
-        Warnings=[*plan.Warnings, *plan.Errors],
+        Warnings=[*warnings, *notes, *plan.Warnings, *plan.Errors],
         Errors=[],
-        Hazards=[replace(hazard, Name="") for hazard in plan.Hazards],
+        Hazards=[*blocking, *(replace(hazard, Name="") for hazard in plan.Hazards)],
     )
 
 
@@ -245,11 +253,13 @@ def _to_rollback_plan(
     )
 
 
-def _abort(tx: Transaction, stack: str, author: str) -> int:
+def _abort(tx: Transaction, stack: str, request: StackRollbackRequest, author: str) -> int:
     """Roll back the deploy in progress; return its number, or 0 if there is none."""
     if (latest := find_in_progress(tx, stack)) is None:
         return 0
     if latest.state is not DeployState.ROLLING_BACK:
+        if hazards := list_unaccepted(iter_abort_hazards(tx, latest), request.Accept):
+            raise HazardsNotAccepted(describe_stop(stack, hazards))
         store_revision(tx, latest, fail(latest, ABORTED_BY + (author or "a client"), tx.now_ns))
     return latest.number
 

@@ -24,10 +24,13 @@ from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
+from manager.stacks.core.started_jobs import describe_completed_jobs
 from manager.stacks.core.watch import begin_watch, end_watch, with_release_checks
 from manager.stacks.credentials import keep_guard_secrets, with_deployed_secrets
+from manager.stacks.new_credentials import choose_credentials
 from manager.stacks.phases import write_step
 from manager.stacks.secrets_and_configs import get_kind
+from manager.stacks.variables import find_same_code
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
@@ -66,16 +69,7 @@ def start_revision(
         and changeset.changes
         and find_matching_revision(tx, stack, baseline) is None
     ):
-        drift_revision = StackRevision(
-            id="",
-            stack=stack,
-            summary="changed by other commands",
-            state=DeployState.DEPLOYED,
-            snapshot=baseline,
-            defaults=get_defaults(tx, stack),
-            progress_ns=tx.now_ns,
-        )
-        add_revision(tx, drift_revision)
+        _record_drift(tx, stack, baseline)
     pending = [service for step in changeset.steps for service in step.pending]
     names = {watched.name for watched in (*changeset.watched, *pending)}
     snapshot = take_snapshot(tx, stack, without_ids=changeset.pruned_ids)
@@ -95,11 +89,28 @@ def start_revision(
         defaults=changeset.defaults,
         project=changeset.project,
         next_steps=changeset.steps,
+        changed_databases=changeset.changed_databases,
     )
     revision = with_release_checks(tx, revision, replaced)
     revision = add_revision(tx, take_over(tx, replaced, revision) if replaced else revision)
     record_release(tx, revision.number, changeset.watched)
     return revision
+
+
+def _record_drift(tx: Transaction, stack: str, current: StackSnapshot) -> None:
+    revision = StackRevision(
+        id="",
+        stack=stack,
+        summary="changed by other commands",
+        state=DeployState.DEPLOYED,
+        snapshot=current,
+        defaults=get_defaults(tx, stack),
+        progress_ns=tx.now_ns,
+    )
+    if origin := find_same_code(tx, stack, current):
+        summary = f"revision {origin.number} with newer credentials"
+        revision = replace(revision, summary=summary, commit=origin.commit, message=origin.message)
+    add_revision(tx, revision)
 
 
 def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
@@ -196,8 +207,11 @@ def with_rollback(revision: StackRevision, changeset: Changeset) -> StackRevisio
 
 
 def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
+    job_notes = describe_completed_jobs(tx, revision)
+    revision, credential_notes = choose_credentials(tx, revision)
     changeset = undo_deploy(tx, revision)
     revision = with_rollback(revision, changeset)
+    revision = replace(revision, reason="; ".join([revision.reason, *job_notes, *credential_notes]))
     return fail(revision, "; ".join(changeset.errors), tx.now_ns) if changeset.errors else revision
 
 
@@ -209,6 +223,8 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
         watched=[],
         ready_ids=[],
         pruned_ids=[],
+        changed_databases=[],
+        keeps_credentials=None,
     )
     if revision.is_watched:  # its rollback needs the rest
         return revision

@@ -14,17 +14,18 @@ from manager.orchestrator.core.kept_variables import (
     map_variables,
 )
 from manager.secrets.core.variables import join_variable_names, parse_or_empty
+from manager.services.core.spec_diff import is_same_release
 from manager.stacks.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
-from manager.state.queries.stacks import list_services
+from manager.state.queries.stacks import get_defaults, list_revisions
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
 from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.credential_values import list_credentials
 from skep.api.labels.secret_variables import parse_variables
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.stacks import DeployState, StackDeployRequest
 
 
 def review_variables(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
@@ -33,7 +34,7 @@ def review_variables(changeset: Changeset, request: StackDeployRequest) -> Stack
     if changeset.replaced is not None:  # its new values may be the reason for the hotfix
         present |= {name: s.spec for name, s in changeset.replaced.baseline.services.items()}
     history = CredentialHistory(changeset.tx, changeset.stack, present)
-    specs = [_review(changeset, history, s, request.RestoreSecrets) for s in request.Spec.Services]
+    specs = _review(changeset, history, request.Spec.Services, request.RestoreSecrets)
     return replace(request, Spec=replace(request.Spec, Services=specs))
 
 
@@ -41,32 +42,73 @@ def keep_variables(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapsh
     """Return a rollback's target with the present credentials, unless it should restore them."""
     tx, stack, restores = changeset.tx, changeset.stack, bool(changeset.restores_secrets)
     history = CredentialHistory(tx, stack, map_settled_specs(tx, stack))
-    services = {
-        name: replace(saved, spec=_review(changeset, history, saved.spec, restores))
-        for name, saved in snapshot.services.items()
-    }
+    specs = _review(changeset, history, [s.spec for s in snapshot.services.values()], restores)
+    services = {spec.Name: replace(snapshot.services[spec.Name], spec=spec) for spec in specs}
     return replace(snapshot, services=services)
 
 
-def with_deployed_variables(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Return the revision, updated so that a rollback keeps the credentials deployed so far."""
+def with_deployed_variables(
+    tx: Transaction, revision: StackRevision, deployed: StackSnapshot
+) -> StackRevision:
+    """Return the revision, updated so that a rollback keeps the credentials of `deployed`."""
     if not revision.defaults.includes(KEPT_VARIABLES):
         return revision
     baseline = revision.baseline.services
-    present = {service.spec.Name: service.spec for service in list_services(tx, revision.stack)}
+    present = {name: saved.spec for name, saved in deployed.services.items()}
     history = CredentialHistory(tx, revision.stack, present, [s.spec for s in baseline.values()])
     services = {name: replace(s, spec=history.keep(s.spec)) for name, s in baseline.items()}
     return replace(revision, baseline=replace(revision.baseline, services=services))
 
 
+def find_same_code(tx: Transaction, stack: str, current: StackSnapshot) -> StackRevision | None:
+    """Return the last deployed revision, if the stack differs from it only in credentials."""
+    deployed = [r for r in list_revisions(tx, stack) if r.state is DeployState.DEPLOYED]
+    if not deployed or not get_defaults(tx, stack).includes(KEPT_VARIABLES):
+        return None
+    saved, present = (
+        deployed[-1].snapshot.services,
+        {n: s.spec for n, s in current.services.items()},
+    )
+    history = CredentialHistory(tx, stack, present)
+    is_same = saved.keys() == present.keys() and all(
+        is_same_release(history.keep(saved[name].spec), present[name]) for name in saved
+    )
+    return deployed[-1] if is_same else None
+
+
 def _review(
-    changeset: Changeset, history: CredentialHistory, spec: ServiceSpec, restores: bool | None
-) -> ServiceSpec:
-    """Return the spec to write, and add its hazards. If `restores` is None, the user chooses."""
+    changeset: Changeset,
+    history: CredentialHistory,
+    specs: list[ServiceSpec],
+    restores: bool | None,
+) -> list[ServiceSpec]:
+    """Return the specs to write, and add their hazards. If `restores` is None, the user chooses."""
     if not changeset.defaults.includes(KEPT_SECRETS):
-        return spec
+        return specs
     may_keep = changeset.defaults.includes(KEPT_VARIABLES)
-    if may_keep and restores is False and (kept := history.keep(spec)) != spec:
+    if may_keep and restores is False:
+        specs = [_keep(changeset, history, spec) for spec in specs]
+    replaced = [(s.Name, name) for s in specs for name in history.find_replacements(s)]
+    moved = [(s.Name, n) for s in specs for n in _iter_moved_to_secrets(changeset.tx, history, s)]
+    if returning := sorted({*replaced, *moved}):
+        remedy = "put the present values into `.env` or the stack file, and deploy"
+        if may_keep and not restores:
+            remedy += ", or add --keep-secrets" if replaced else ""
+            remedy += ". If the earlier values are right, add --restore-secrets"
+        services, names = (sorted(set(column)) for column in zip(*returning, strict=True))
+        hazard = Hazard(
+            Kind=HazardKind.CREDENTIAL,
+            Object=f"service {services[0]}" if len(services) == 1 else f"stack {changeset.stack}",
+            Message=f"a replaced credential returns in {join_variable_names(names)}: it may no "
+            "longer be valid, or have leaked",
+            Remedy=remedy,
+        )
+        changeset.hazards.append(hazard if restores else hazard.as_blocking("replaced", *returning))
+    return specs
+
+
+def _keep(changeset: Changeset, history: CredentialHistory, spec: ServiceSpec) -> ServiceSpec:
+    if (kept := history.keep(spec)) != spec:
         subject = join_variable_names(list_differing_variables(spec, kept)) or "its command"
         hazard = Hazard(
             Kind=HazardKind.CREDENTIAL,
@@ -76,22 +118,7 @@ def _review(
             "--restore-secrets",
         )
         changeset.hazards.append(hazard)
-        spec = kept
-    replaced = history.find_replacements(spec)
-    if names := sorted({*replaced, *_iter_moved_to_secrets(changeset.tx, history, spec)}):
-        remedy = "put the present values into `.env` or the stack file, and deploy"
-        if may_keep and not restores:
-            remedy += ", or add --keep-secrets" if replaced else ""
-            remedy += ". If the earlier values are right, add --restore-secrets"
-        hazard = Hazard(
-            Kind=HazardKind.CREDENTIAL,
-            Object=f"service {spec.Name}",
-            Message=f"a replaced credential returns in {join_variable_names(names)}: it may no "
-            "longer be valid, or have leaked",
-            Remedy=remedy,
-        )
-        changeset.hazards.append(hazard if restores else hazard.as_blocking("replaced", *names))
-    return spec
+    return kept
 
 
 def _iter_moved_to_secrets(

@@ -58,6 +58,15 @@ def reject_revoked_data(tx: Transaction, stack: str, data: bytes) -> None:
         _reject(revocations, map_secret_values(data))
 
 
+def has_revoked_data(tx: Transaction, stack: str, data: bytes) -> bool:
+    """Return whether a secret's content has a revoked value."""
+    try:
+        reject_revoked_data(tx, stack, data)
+    except Conflict:
+        return True
+    return False
+
+
 def reject_revoked_variables(
     tx: Transaction, stack: str, spec: ServiceSpec, old: ServiceSpec | None = None
 ) -> None:

@@ -98,6 +98,7 @@ def take_over(tx: Transaction, replaced: StackRevision, revision: StackRevision)
         watched=[*revision.watched, *unwatched],
         created_ids=[*replaced.created_ids, *revision.created_ids],
         inherited_names=written,
+        changed_databases=sorted({*replaced.changed_databases, *revision.changed_databases}),
     )
 
 

@@ -92,6 +92,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "watch": 4,
         "former_credentials": 5,
         "shown_notes": 5,
+        "changed_databases": 5,
+        "keeps_credentials": 5,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},
     Task: {

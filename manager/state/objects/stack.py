@@ -151,6 +151,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     inherited_names:  services written by a superseded deploy, which a rollback also restores.
                   In the watch period, all services that the deploy has written or pruned.
     known_failures:  by service name, the errors that a service had before the deploy.
+    changed_databases:  the database services to which the deploy gives another password.
+    keeps_credentials:  whether a rollback keeps the new credentials; None if no user has chosen.
     pruned_ids:   the objects to remove once the deploy has succeeded.
     entitlements: the author's permissions, checked at each later write; None if unrestricted.
     confinement:  the task restrictions for services that a restricted user creates or updates.
@@ -189,6 +191,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     watch: WatchPeriod | None = None
     former_credentials: list[FormerCredential] = field(default_factory=list)
     shown_notes: list[str] = field(default_factory=list)
+    changed_databases: list[str] = field(default_factory=list)
+    keeps_credentials: bool | None = None
 
     @property
     def is_watched(self) -> bool:

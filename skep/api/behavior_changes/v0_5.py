@@ -331,10 +331,20 @@ KEPT_VARIABLES: Final = _stack_default(
     "restores the replaced credential",
     "keeps the present one, unless you add `--restore-secrets`",
 )
+COMPLETED_JOBS: Final = _stack_default(
+    "the reason of a deploy that is undone after a job, such as a migration",
+    "names only the fault",
+    "also names that job",
+)
 ENV_SECRET_SETTINGS: Final = _stack_default(
     "an earlier version of a `.env` secret that differs only in settings, such as `LOG_LEVEL`",
     "returns only with `--restore-secrets`",
     "returns with a deploy or a stack's rollback",
+)
+KEPT_PHASE_SECRETS: Final = _corrected(
+    "a failed deploy with `--keep-secrets`, and a secret that several phases use",
+    "gives the services of the later phases the old value",
+    "keeps the new value in all services that it has updated",
 )
 STALE_VARIABLES: Final = _corrected(
     "an edited `.env` secret with a replaced credential, such as `GITHUB_PAT`",

@@ -78,7 +78,7 @@ MISTAKES = {
     ),
     "migration that breaks the code": Mistake(
         _migrate("alter table orders rename number to id"),
-        'column "number" .*does not exist',
+        '(?s)shop_migrate is not undone.*column "number" .*does not exist',
         interrupts=True,
         repair="alter table orders rename id to number; delete from migrations where name > '3'",
     ),

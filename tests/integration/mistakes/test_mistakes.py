@@ -9,31 +9,11 @@ import sys
 
 import pytest
 
-from tests.integration.application.customer import describe_photo
+from tests.integration.mistakes.checks import check_site, query
 from tests.integration.mistakes.table import MISTAKES
 from tests.manual.conftest import needs_hosts
-from tests.support.waiting import wait_until
 
 pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(900)]
-
-
-def query(shop, sql):
-    return shop.run(f'skep exec shop_db psql -U shop -XAtq -c "{sql}"').splitlines()
-
-
-def check_site(shop):
-    """Check that every node takes orders, and that all acknowledged orders are whole."""
-    orders = shop.customer.acknowledged
-    last = max(orders.copy(), default=0)
-
-    def is_served():
-        return any(n > last and n + 1 in orders and n + 2 in orders for n in orders.copy())
-
-    wait_until(is_served, "every node to take an order", 60)
-    photos = {f"{number}|{describe_photo(number)}" for number in orders.copy()}
-    wait_until(lambda: photos <= set(query(shop, "table orders")), "all orders to ship", 60)
-    uploads = shop.run("skep exec shop_worker sh -c 'cd /uploads && grep -H . *'")
-    assert photos <= set(uploads.replace(":", "|").splitlines())
 
 
 @pytest.fixture(autouse=True)

@@ -65,6 +65,15 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
         ).as_blocking(*names, _digest_values(tx, new, names))
 
 
+def changes_password(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether a database keeps its files, and gets another initial password."""
+    if old == new or not _keeps_files(tx, old, new):
+        return False
+    before, after = read_variables(tx, old), read_variables(tx, new)
+    names = _list_changed_settings(_identify_database(old, before), before, after)
+    return any(name.endswith("PASSWORD") for name in names)
+
+
 def _digest_values(tx: Transaction, spec: ServiceSpec, names: list[str]) -> str:
     # A driver may give each request another value, which no name could accept.
     secrets = filter(None, map(tx.secrets.get, list_secret_and_config_ids(spec.TaskTemplate)))

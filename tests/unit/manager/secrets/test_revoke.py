@@ -70,6 +70,7 @@ def test_version_is_erased_and_a_rollback_gets_the_present_one(teams, is_stack):
     teams.wait(60)
     assert running(teams) == {("v1", b"fresh")}
     assert "was revoked" in teams.plan(release("v3", b"leaked"), RestoreSecrets=True).Errors[0]
+    assert teams.plan(release("v3", b"leaked")).Hazards[0].Remedy.endswith("value is revoked")
     assert (teams.deploy(release("v3", b"leaked")), running(teams)) == (
         S.DEPLOYED,
         {("v3", b"fresh")},

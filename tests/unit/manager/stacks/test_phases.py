@@ -325,7 +325,10 @@ class TestJobs:
         shop.call(remove_object(shop.env, SECRET, "token"))
 
         assert shop.settle() is S.ROLLED_BACK
-        assert shop.revision.Reason == "service shop_worker: secret not found: token"
+        assert shop.revision.Reason == (
+            "service shop_worker: secret not found: token; "
+            "the work of shop_migrate is not undone: check the earlier release"
+        )
         assert read_state(shop, "web", "worker") == before
 
 
@@ -456,3 +459,13 @@ def test_half_upgraded_cluster_keeps_serving_and_runs_no_old_job(
         assert [t.id for t in live_tasks(shop.view, shop.get("web"))] == [t.id for t in tasks]
         assert list_runs(shop) == ["v1", BROKEN, BROKEN, BROKEN]
         assert (shop.deploy(app("v2")), shop.images["web"]) == (S.DEPLOYED, V2)
+
+
+@pytest.mark.parametrize("defaults", [None, StackDefaults.V0_4])
+def test_kept_secret_of_an_early_phase_stays_in_the_services_of_a_later_phase(shop, defaults):
+    shop.deploy(app("v1"), Defaults=defaults)
+
+    state = shop.deploy(app(BROKEN, migration="v2", key=b"2"), RestoreSecrets=False)
+
+    [reference] = shop.get("web").spec.TaskTemplate.ContainerSpec.Secrets
+    assert (state, shop.view.secrets.require(reference.SecretID).spec.Data) == (S.ROLLED_BACK, b"2")
