@@ -18,6 +18,7 @@ from tests.integration.cluster.gateway import (
     load_web,
     needs_haproxy,
     steady_requests,
+    wait_until_routed,
 )
 from tests.integration.cluster.services import running_tasks, wait_for_tasks
 from tests.manual import shell
@@ -88,6 +89,7 @@ def test_first_request_to_a_service_at_zero_succeeds(swarm, manager):
 
 def test_services_grow_with_their_load_and_keep_the_count_in_deploys(swarm, manager):
     netns = host_netns(manager)
+    wait_until_routed(netns, swarm[1].address, 80, "1", SHOP)
     with (
         steady_requests(Connection(netns, swarm[1].address, 80), "/", SHOP, pause_s=0.05) as tally,
         steady_requests(Connection(netns, swarm[1].address, 8080)),
