@@ -13,7 +13,7 @@ from manager.orchestrator.core.slots import list_eligible_node_ids
 from manager.reporting.finding import join_names
 from manager.stacks.changeset import Changeset
 from manager.stacks.services import inherit_stored_fields
-from manager.state.queries.mounts import list_mounts
+from manager.state.queries.mounts import get_subpath, list_mounts
 from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import get_node_name
 from manager.trust.core.checks import get_image
@@ -76,7 +76,7 @@ def _find_origin(
     if owner is None:
         raise label.error(f"this deploy has no service {name}")
     mounts = [mount for mount in list_mounts(owner.TaskTemplate) if _is_mount_of(mount, volume)]
-    if len(mounts) != 1 or _get_subpath(mounts[0]):
+    if len(mounts) != 1 or get_subpath(mounts[0]):
         raise label.error(f"{name} must mount the whole volume once, at the path of the files")
     if stored := changeset.tx.services.find(name=owner.Name):
         owner = inherit_stored_fields(stored.spec, owner)
@@ -93,7 +93,7 @@ def _replace_mounts(spec: ServiceSpec, volume: str, owner: ServiceSpec, path: st
         return spec
 
     def convert(mount: Mount) -> Mount:
-        subpath = posixpath.normpath(f"{path}/{_get_subpath(mount)}").lstrip("/")
+        subpath = posixpath.normpath(f"{path}/{get_subpath(mount)}").lstrip("/")
         return Mount(
             Type="image",
             Source=get_image(owner),
@@ -116,7 +116,3 @@ def _replace_mounts(spec: ServiceSpec, volume: str, owner: ServiceSpec, path: st
 
 def _is_mount_of(mount: Mount, volume: str) -> bool:
     return mount.Type == "volume" and mount.Source == volume
-
-
-def _get_subpath(mount: Mount) -> str:
-    return (mount.VolumeOptions and mount.VolumeOptions.Subpath) or ""

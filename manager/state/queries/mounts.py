@@ -56,6 +56,11 @@ def list_mounts(template: TaskSpec) -> list[Mount]:
     return [] if template.ContainerSpec is None else template.ContainerSpec.Mounts
 
 
+def get_subpath(mount: Mount) -> str:
+    """Return the mounted path within a volume; "" for the whole volume."""
+    return (mount.VolumeOptions.Subpath or "") if mount.VolumeOptions else ""
+
+
 def list_cluster_mounts(spec: TaskSpec) -> list[Mount]:
     """Return a task's mounts of cluster volumes."""
     mounts = list_mounts(spec)

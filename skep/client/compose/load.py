@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, NamedTuple
 
 import msgspec
 
@@ -146,14 +146,9 @@ def merge_project(
     cwd = _get_working_directory(environment)
     files, report = Files(cwd, None), Report(Dialect.COMPOSE, has_new_defaults=True)
     request = _Request(paths, None, environment, env_files, profiles, cwd, files, lambda: True)
-    paths, scope = _find_project(request, report)
-    name = _choose_name(request, paths, scope, report)
-    scope = Scope(scope.directory, overlay({"COMPOSE_PROJECT_NAME": name}, scope.variables))
-    model = Project(files, environment, report).load(paths, scope, _COMMAND_LINE)
-    apply_label_blocks(model, report)
+    merged = _merge_files(request, report)
     report.check()
-    profiles = profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
-    return MergedProject(select_profiles(model, profiles)[0], paths, files)
+    return MergedProject(select_profiles(merged.model, merged.profiles)[0], merged.paths, files)
 
 
 def open_files(environment: Mapping[str, str], *, may_read_pipes: bool) -> Files:
@@ -270,12 +265,17 @@ def _with_hazard(loaded: LoadedStack, message: str, remedy: str) -> LoadedStack:
     return replace(loaded, hazards=(hazard, *loaded.hazards))
 
 
-def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> LoadedStack:
-    report = Report(
-        dialect,
-        has_new_defaults=settings.Defaults.includes(COMPOSE_SERVICES),
-        is_pinned=settings.Defaults.includes(COMPOSE_RULES) and bool(settings.Project.Dialect),
-    )
+class _MergedFiles(NamedTuple):
+    name: str
+    paths: Sequence[str]
+    scope: Scope
+    project: Project
+    model: Section
+    profiles: Sequence[str]
+
+
+def _merge_files(request: _Request, report: Report) -> _MergedFiles:
+    """Find and merge the compose files. The model still has the services of all profiles."""
     paths, scope = _find_project(request, report)
     name = _choose_name(request, paths, scope, report)
     if report.is_compose:
@@ -285,6 +285,16 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     profiles = request.profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
     _warn_of_unknown_profiles(model, request.profiles, report)
     apply_label_blocks(model, report)
+    return _MergedFiles(name, paths, scope, project, model, profiles)
+
+
+def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> LoadedStack:
+    report = Report(
+        dialect,
+        has_new_defaults=settings.Defaults.includes(COMPOSE_SERVICES),
+        is_pinned=settings.Defaults.includes(COMPOSE_RULES) and bool(settings.Project.Dialect),
+    )
+    name, _, scope, project, model, profiles = _merge_files(request, report)
     attach_env_secrets(model, report)
     ignore_unused_builds(model, request.builds_named_images)
     build_secrets = take_build_secrets(model)

@@ -13,11 +13,14 @@ from functools import reduce
 from pathlib import Path
 
 from skep.api.errors import SkepError
+from skep.api.types.stack_builds import BuildSettings
+from skep.client.builds.core.outline import read_outline
+from skep.client.compose.core.build_schema import IMAGE_SCHEME
 from skep.client.compose.core.report import ComposeError, Location
 from skep.client.compose.core.values import Section
 from skep.client.compose.files import Files, detect_encoding
 from skep.client.compose.load import MergedProject
-from skep.client.init.core.health_checks import BaseImage, find_base_image
+from skep.client.init.core.health_checks import BaseImage
 from skep.client.init.core.proposals import Proposal, is_extended, list_proposals
 from skep.client.init.core.yaml_edits import Document, format_flow, merge
 
@@ -67,7 +70,11 @@ def _find_image(service: Section, files: Files) -> BaseImage:
         text = build.get("dockerfile_inline") or files.read_text(str(path), build.location)
     except ComposeError:  # a remote context; a deploy reports a missing file
         return BaseImage()
-    return find_base_image(text, build.get("target", ""))
+    args = {name: value for name, value in build.get("args", {}).items() if value is not None}
+    settings = BuildSettings(Target=build.get("target", ""), Args=args)
+    program = read_outline(text.encode(errors="replace"), settings).program
+    command = (*program.entrypoint, *program.command)
+    return BaseImage(program.base.removeprefix(IMAGE_SCHEME), program.has_health_check, command)
 
 
 def save(path: str, data: bytes) -> None:

@@ -9,7 +9,7 @@ from manager.orchestrator.claims.core.hazards import build_data_hazard, suggest_
 from manager.orchestrator.claims.core.mounts import to_data_mount
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
-from manager.state.queries.mounts import list_mounts
+from manager.state.queries.mounts import get_subpath, list_mounts
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image, is_database
 from skep.api.image_mounts import get_unpinned_source
@@ -57,7 +57,7 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
         elif successor.ReadOnly:
             message = f"it mounts {name} read-only, so its writes to {target} fail"
             remedy = "remove `ro`, unless the program only reads there"
-        elif _get_subpath(successor) != _get_subpath(mount):
+        elif get_subpath(successor) != get_subpath(mount):
             message = f"it gets another subpath of {name} at {target}, without its data"
             remedy = "keep the subpath, or move the files first"
         elif hidden := next((path for path in nested if is_database(image, path)), ""):
@@ -66,7 +66,7 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
         else:
             continue
         yield build_data_hazard(new.Name, message, remedy).as_blocking(
-            message, successor and (get_unpinned_source(successor), _get_subpath(successor))
+            message, successor and (get_unpinned_source(successor), get_subpath(successor))
         )
 
 
@@ -92,7 +92,3 @@ def _holds_data(image: str, mount: Mount) -> bool:
     if mount.Type.lower() in ("volume", "cluster"):
         return get_volume_use(mount) is not VolumeUse.CACHE
     return is_database(image, mount.Target) and not is_system_path(mount.Source or "")
-
-
-def _get_subpath(mount: Mount) -> str:
-    return (mount.VolumeOptions.Subpath or "") if mount.VolumeOptions else ""

@@ -30,11 +30,12 @@ _MAX_NAME_LENGTH: Final = 1000
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """The base of a stage, and the ENTRYPOINT and CMD that the Dockerfile has set since."""
+    """The base of a stage, and the ENTRYPOINT, CMD and HEALTHCHECK that were set since."""
 
     base: str = ""
     entrypoint: tuple[str, ...] = ()
     command: tuple[str, ...] = ()
+    has_health_check: bool = False
 
     def starts_database(self, base_image: str) -> bool:
         """Return whether the image starts its base's database server, and not a tool."""
@@ -155,6 +156,8 @@ def _unquote(text: str) -> str:
 
 
 def _set_command(program: Program, keyword: str, text: str) -> Program:
+    if keyword == "HEALTHCHECK":
+        return replace(program, has_health_check=True)
     if keyword not in ("CMD", "ENTRYPOINT"):
         return program
     try:

@@ -32,35 +32,19 @@ _HTTP_TESTS: Final = {
     **dict.fromkeys(("nginx", "php", "wordpress"), _CURL),
     **dict.fromkeys(("alpine", "busybox", "caddy"), _WGET),
 }
-_INSTRUCTION: Final = re.compile(
-    r"^[ \t]*(?:HEALTHCHECK\s|FROM[ \t]+(?:--\S+[ \t]+)*(\S+)(?:[ \t]+AS[ \t]+(\S+))?)",
-    re.IGNORECASE | re.MULTILINE,
-)
 
 
 class BaseImage(NamedTuple):
-    """The image that a service runs or is built on, and whether its Dockerfile adds a check."""
+    """The image that a service runs or is built on, with its Dockerfile's check and command."""
 
     reference: str = ""
     has_health_check: bool = False
+    command: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
         """The last part of the repository, such as `python`."""
         return re.split("[:@]", self.reference.rpartition("/")[2])[0]
-
-
-def find_base_image(dockerfile: str, target: str) -> BaseImage:
-    """Return the base of a Dockerfile's target stage, by default the last one."""
-    stages: dict[str, BaseImage] = {}
-    name, base = "", BaseImage()
-    for parent, alias in _INSTRUCTION.findall(dockerfile):
-        if parent:
-            name, base = alias.lower(), stages.get(parent.lower(), BaseImage(parent))
-        else:
-            base = base._replace(has_health_check=True)
-        stages[name] = base
-    return stages.get(target.lower(), BaseImage()) if target else base
 
 
 def choose_database_test(image: BaseImage, command: Sequence[str]) -> str:

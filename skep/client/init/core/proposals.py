@@ -11,11 +11,11 @@ from skep.api.databases import is_database, is_database_server
 from skep.api.errors import InvalidArgument
 from skep.api.labels.backups import select_backup_labels
 from skep.api.labels.table.http import HTTP_HOST, HTTP_TARGET_PORT
+from skep.api.readiness import list_web_ports
 from skep.client.compose.core.readers import LABEL_BLOCK
 from skep.client.compose.core.values import Section
 from skep.client.init.core.health_checks import BaseImage, choose_database_test, choose_http_test
 
-_WEB_PORTS: Final = (80, 3000, 4000, 5000, 8000, 8080)
 _GATEWAY_PORTS: Final = (80, 443)
 _NIGHTLY: Final = "0 3 * * *"
 
@@ -56,13 +56,19 @@ def list_proposals(
     domain:  `[SERVICE=]NAME`, a host name for a web server.
     """
     services = model["services"]
-    owner, host = _choose_host(services, domain) if domain else ("", "")
+    ports = {name: _find_web_port(service, images[name]) for name, service in services.items()}
+    servers = {
+        name: port for name, port in ports.items() if port and _may_use_gateway(services[name])
+    }
+    owner, host = _choose_host(services, [*servers], domain) if domain else ("", "")
     proposals: list[Proposal] = []
     for name, service in services.items():
         proposals += _propose_health_check(name, service, images[name])
-        proposals += _propose_http(name, service, host if name == owner else "")
+        proposals += _propose_http(
+            name, service, servers.get(name, 0), host if name == owner else ""
+        )
     if not domain:
-        proposals += _advise_host(services)
+        proposals += _advise_host(services, [*servers])
     return [*proposals, *_propose_backups(model, images)]
 
 
@@ -82,17 +88,22 @@ def _get_labels(service: Section) -> Mapping[str, str]:
     return labels
 
 
-def _find_web_port(service: Section) -> int:
+def _get_command(service: Section) -> list[str]:
+    return [*service.get("entrypoint", ()), *service.get("command", ())]
+
+
+def _find_web_port(service: Section, image: BaseImage) -> int:
     """Return the port on which a service probably speaks HTTP, or 0."""
     declared = HTTP_TARGET_PORT.read(_get_labels(service)) or ()
     ports = [p["target"] for p in service.get("ports", ()) if p.get("protocol", "") in ("", "tcp")]
-    return next(iter([*declared, *(port for port in ports if port in _WEB_PORTS)]), 0)
+    guessed = list_web_ports(image.reference, _get_command(service) or image.command, {*ports})
+    return next(iter([*declared, *(port for port in ports if port in guessed)]), 0)
 
 
 def _may_use_gateway(service: Section) -> bool:
-    """Return whether a service is a web server that neither is nor has a proxy of its own."""
+    """Return whether a web server neither is nor has a proxy of its own."""
     labels = (*_get_labels(service), *service.get("labels", ()))
-    return bool(_find_web_port(service)) and not (
+    return not (
         "network_mode" in service
         or any(p.get("mode") == "host" or p["target"] == 443 for p in service.get("ports", ()))
         or any(label.startswith("traefik.") for label in labels)
@@ -102,11 +113,11 @@ def _may_use_gateway(service: Section) -> bool:
 def _propose_health_check(name: str, service: Section, image: BaseImage) -> Iterator[Proposal]:
     if "healthcheck" in service or image.has_health_check:
         return
-    command = [*service.get("entrypoint", ()), *service.get("command", ())]
+    command = _get_command(service)
     if is_database_server(image.reference, command):
         test = choose_database_test(image, command)
         reason = "a health check, so that a deploy waits until the database accepts clients"
-    elif port := _find_web_port(service):
+    elif port := _find_web_port(service, image):
         test = choose_http_test(image, port)
         reason = "a health check of /, so that Skep replaces a task that stops answering"
     else:
@@ -119,11 +130,11 @@ def _propose_health_check(name: str, service: Section, image: BaseImage) -> Iter
         yield Proposal(Topic.HEALTH, "services", name, advice)
 
 
-def _propose_http(name: str, service: Section, host: str) -> Iterator[Proposal]:
+def _propose_http(name: str, service: Section, port: int, host: str) -> Iterator[Proposal]:
     labels, reasons = _get_labels(service), []
     settings: dict[str, str | int] = {}
-    if _may_use_gateway(service) and not HTTP_TARGET_PORT.is_set(labels):
-        settings["port"] = _find_web_port(service)
+    if port and not HTTP_TARGET_PORT.is_set(labels):
+        settings["port"] = port
         reasons.append("its HTTP port, so that `skep status` and canaries see failed requests")
     if host and not HTTP_HOST.is_set(labels):
         settings |= {"host": host, "certificate": "acme"}
@@ -141,8 +152,7 @@ def _find_gateway_conflict(services: Mapping[str, Section]) -> str:
     return ""
 
 
-def _advise_host(services: Mapping[str, Section]) -> Iterator[Proposal]:
-    servers = [name for name, service in services.items() if _may_use_gateway(service)]
+def _advise_host(services: Mapping[str, Section], servers: list[str]) -> Iterator[Proposal]:
     has_host = any(HTTP_HOST.is_set(_get_labels(service)) for service in services.values())
     if servers and not has_host:
         prefix = f"{servers[0]}=" if servers[1:] else ""
@@ -150,12 +160,13 @@ def _advise_host(services: Mapping[str, Section]) -> Iterator[Proposal]:
         yield Proposal(Topic.HTTP, "services", servers[0], advice)
 
 
-def _choose_host(services: Mapping[str, Section], domain: str) -> tuple[str, str]:
+def _choose_host(
+    services: Mapping[str, Section], servers: list[str], domain: str
+) -> tuple[str, str]:
     """Return the service and the host name that `--domain` means. Errors: InvalidArgument."""
     name, _, host = domain.rpartition("=")
     if not HTTP_HOST.accepts(host) or "." not in host or {*host} & {*"*$:"} or host[-1].isdigit():
         raise InvalidArgument("--domain needs a host name, such as www.example.com")
-    servers = [key for key, service in services.items() if _may_use_gateway(service)]
     if not servers:
         raise InvalidArgument(
             "--domain needs a web server without a proxy of its own: name its port, as in "

@@ -146,3 +146,23 @@ def test_unusable_domain_writes_nothing(domain, port, message, capsys):
     assert main(["init", "--write", "--domain", domain]) == 1
     assert message in capsys.readouterr().err
     assert FILE.read_text() == before
+
+
+@pytest.mark.parametrize(("target", "program"), [("dev", "node"), ("live", "")])
+def test_target_stage_and_build_arguments_choose_the_check(target, program):
+    Path("Dockerfile").write_text(
+        "ARG BASE\nfrom --platform=x $BASE as Dev\nFROM nginx AS live\nHEALTHCHECK CMD true\n"
+    )
+    FILE.write_text(SHOP.replace("build: .", f"build: {{target: {target}, args: [BASE=node]}}"))
+
+    check = write()["services"]["web"].get("healthcheck", {})
+
+    assert check.get("test", "").partition(" ")[0] == program
+
+
+@pytest.mark.parametrize(("command", "is_web"), [("flask run", True), ("logstash", False)])
+def test_unusual_port_counts_as_http_only_for_a_known_server(command, is_web):
+    Path("Dockerfile").write_text(f"FROM python:3\nCMD {command}\n")
+    FILE.write_text(SHOP.replace(":8000", ":5000"))
+
+    assert ("healthcheck" in write()["services"]["web"]) == is_web

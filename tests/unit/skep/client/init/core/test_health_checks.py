@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from skep.client.init.core.health_checks import BaseImage, choose_http_test, find_base_image
+from skep.client.init.core.health_checks import BaseImage, choose_http_test
 
 PROGRAMS = {"python:3": "python3", "node:22": "node", "nginx": "curl", "ruby:3-alpine": "busybox"}
 
@@ -40,10 +40,3 @@ def test_check_passes_below_500_and_fails_without_a_server(image):
 
     assert passed == [200, 302, 404]
     assert not passes(200)
-
-
-def test_target_stage_decides():
-    dockerfile = "from --platform=x node:22 as Dev\nFROM nginx\nHEALTHCHECK CMD true\n"
-
-    assert find_base_image(dockerfile, "dev") == BaseImage("node:22")
-    assert find_base_image(dockerfile, "") == BaseImage("nginx", has_health_check=True)
