@@ -85,6 +85,7 @@ function Versions({ secret, mayUpdate }: { secret: SecretSummary; mayUpdate: boo
                 cell: (row) => (
                   <>
                     v{row.Version} {row.IsCurrent && <Badge state="current" />}
+                    {row.IsRevoked && <Badge state="revoked" />}
                   </>
                 ),
               },
@@ -104,9 +105,8 @@ function Versions({ secret, mayUpdate }: { secret: SecretSummary; mayUpdate: boo
                 title: "Actions",
                 kind: "actions",
                 cell: (row) =>
-                  row.ID !== secret.ID && (
-                    <RollBackSecret name={secret.Name} version={row.Version} />
-                  ),
+                  row.ID !== secret.ID &&
+                  !row.IsRevoked && <RollBackSecret name={secret.Name} version={row.Version} />,
               },
             ]}
           />
