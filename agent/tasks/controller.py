@@ -64,7 +64,8 @@ class NonZeroExit(TaskFailed):
 
     def __init__(self, exit_status: ExitStatus, cause: str = "") -> None:
         reason = f": {cause or exit_status.error}" if cause or exit_status.error else ""
-        super().__init__(f"task: non-zero exit ({exit_status.code}){reason}")
+        code = f": non-zero exit ({exit_status.code})" if exit_status.code else ""
+        super().__init__(f"task{code}{reason}")
         self.exit_code = exit_status.code
 
 

@@ -82,7 +82,7 @@ def _parse_line(
     if stream == Stream.SYSTEM:
         if data.startswith(WARNING_PREFIX):
             return replace(_EMPTY_LINE, Warning=_decode(data.removeprefix(WARNING_PREFIX)))
-        return replace(_EMPTY_LINE, Error=_decode(data))
+        return replace(_EMPTY_LINE, Error=_add_node_names(view, _decode(data)))
     match = _PREFIX.match(data)
     if match is None:
         return replace(previous, Warning="", Text=_decode(data))
@@ -95,6 +95,13 @@ def _parse_line(
         Stream="stderr" if stream == Stream.STDERR else "stdout",
         Text=_decode(data[match.end() :]),
     )
+
+
+def _add_node_names(view: View, error: str) -> str:
+    """Append the names of an error's nodes. Its text is Docker's, which has only their ids."""
+    nodes = filter(None, map(view.nodes.get, dict.fromkeys(re.findall(r"\bnode (\w+)", error))))
+    names = ", ".join(f"{node.id} is {node.display_name}" for node in nodes)
+    return f"{error} ({names})" if names else error
 
 
 def _build_line_template(

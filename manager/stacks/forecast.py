@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import build_consumer
+from manager.orchestrator.claims.core.hazards import runs_database
 from manager.orchestrator.core.blocked_update import explain_no_capacity
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
@@ -223,9 +224,14 @@ def _explain_downtime(
         remedy = "deploy when a short gap does no harm"
         # Suggest the label only for named volumes: an anonymous volume cannot be labelled.
         names = {mount.Source for mount in list_mounts(service.spec.TaskTemplate)}
-        if conflict.removeprefix("it writes to the volume ") in names and pins_volumes:
+        may_share = not runs_database(service.spec)
+        if (
+            may_share
+            and conflict.removeprefix("it writes to the volume ") in names
+            and pins_volumes
+        ):
             remedy += f"; {_SHARED_WRITE_CAVEAT}, give the volume the label skep.volume=shared"
-        elif conflict.startswith("it writes") and not source:
+        elif may_share and conflict.startswith("it writes") and not source:
             remedy += f"; {_SHARED_WRITE_CAVEAT}, add {start_first}"
         elif "host port" in conflict:
             remedy = "publish the port without `mode: host`, or run a task on each of several nodes"

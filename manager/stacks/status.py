@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from manager.routing.env import ClusterEnv
 from manager.services.core.spec_diff import diff_revisions
 from manager.services.queries import compute_service_status
+from manager.stacks.core.exited_servers import list_completed_tasks
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
 from manager.stacks.core.readiness import describe_unproven
@@ -23,6 +24,7 @@ from skep.api.types.revisions import RevisionDiff
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     DeployState,
+    ServiceState,
     StackDefaults,
     StackHistoryEntry,
     StackServiceStatus,
@@ -112,7 +114,9 @@ def _describe(
     by_id = {service.id: service for service in progress}
     services = {service.id: service for service in list_services(view, stack)}
     services |= {service.id: service for service in filter(None, map(view.services.get, by_id))}
-    described = [_describe_service(view, s, by_id.get(s.id), counts) for s in services.values()]
+    described = [
+        _describe_service(view, s, by_id.get(s.id), counts, now_ns) for s in services.values()
+    ]
     if revision is not None:
         described += [
             _describe_new_service(revision, p)
@@ -128,17 +132,22 @@ def _describe(
 
 
 def _describe_service(
-    view: View, service: Service, progress: ServiceProgress | None, counts: _TaskCounts
+    view: View, service: Service, progress: ServiceProgress | None, counts: _TaskCounts, now_ns: int
 ) -> StackServiceStatus:
     running, desired = counts.get(service.id) or _count_tasks(view, service)
     container = service.spec.TaskTemplate.ContainerSpec
+    message = "" if progress is None else progress.message
+    # A deploy does not assess a ready service again, although its node may have failed since.
+    is_ready = progress is not None and progress.state is ServiceState.READY
+    if is_ready and desired and not running and not list_completed_tasks(view, service, now_ns):
+        message = message or "no task is running"
     return StackServiceStatus(
         Name=service.spec.Name,
         Image="" if container is None else container.Image,
         RunningTasks=running,
         DesiredTasks=desired,
         State=None if progress is None else progress.state,
-        Message="" if progress is None else progress.message,
+        Message=message,
     )
 
 

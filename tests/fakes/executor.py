@@ -53,6 +53,7 @@ class FakeExecutor:
     remove_errors: list[SkepError] = field(default_factory=list)
     pulling: asyncio.Event | None = None
     probed: bool = False
+    stop_exit_code: int = 143
     remounted: list[str] = field(default_factory=list)
     removed: list[str] = field(default_factory=list)
     volume_labels: dict[str, dict[str, str]] = field(default_factory=dict)
@@ -170,7 +171,7 @@ class FakeExecutor:
         """Make the container exit as by SIGTERM."""
         container = self._get(container_id)
         container.stops += 1
-        container.finish(143)
+        container.finish(self.stop_exit_code)
 
     async def remove(self, container_id: str) -> None:
         """Remove the container, or raise the next prepared error."""

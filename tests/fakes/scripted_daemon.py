@@ -62,7 +62,7 @@ def serve_script() -> Iterator[ScriptedDaemon]:
             self.send_response_only(200)
             self.end_headers()
 
-        do_POST = do_GET  # noqa: N815 - the library's name
+        do_POST = do_DELETE = do_GET  # noqa: N815 - the library's names
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         daemon.url = f"tcp://127.0.0.1:{server.server_port}"

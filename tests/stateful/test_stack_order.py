@@ -140,6 +140,17 @@ def test_only_a_named_volume_is_advised_to_get_a_label(shop: Shop, is_named: boo
     assert ("skep.volume=shared" in hazard.Remedy) == is_named
 
 
+def test_database_is_not_advised_to_share_its_volume(shop: Shop) -> None:
+    shop.repository = "redis"
+    shop.deploy("1", WRITER)
+    shop.wait(10)
+    stack = StackSpec(Name="shop", Services=[with_container(WRITER, Image="redis:1.1")])
+
+    (hazard,) = shop.call(deploy_stack(shop.env, StackDeployRequest(Spec=stack), SYSTEM)).Hazards
+
+    assert hazard.Remedy == "deploy when a short gap does no harm"
+
+
 def test_single_worker_without_a_port_never_runs_twice(shop: Shop) -> None:
     worker = replace(WEB, EndpointSpec=None)
     shop.deploy("1", worker)

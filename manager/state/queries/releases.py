@@ -53,8 +53,9 @@ def name_revision(view: View | Transaction, service: Service, number: int) -> st
     """Return the name of a service's revision for a message, as in `revision 7 (3f2a1c9: Fix)`."""
     if release := find_release(view, service, number):
         return f"revision {release.describe()}"
-    is_ambiguous = has_stack_default(view, service.spec, STACK_REVISION_NUMBERS)
-    return f"revision {number}{' of the service' if is_ambiguous else ''}"
+    if has_stack_default(view, service.spec, STACK_REVISION_NUMBERS):
+        return "an update outside a deploy"
+    return f"revision {number}"
 
 
 def name_deploy(deploy: StackRevision) -> str:

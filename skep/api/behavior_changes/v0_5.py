@@ -361,6 +361,21 @@ PROJECT_NAMES: Final = _gated(
     "fails, unless `--stack` names the stack",
     "means the project's service",
 )
+PROJECT_HINTS: Final = _gated(
+    "a message of `skep secret` or `skep config` in a project's folder",
+    "is the same as elsewhere",
+    "suggests `skep promote`, or the name with the stack's prefix",
+)
+UNHEALTHY_EXITS: Final = _corrected(
+    "the error of an unhealthy task that exits with 0 when it is stopped",
+    "is `task: non-zero exit (0): unhealthy container`",
+    "is `task: unhealthy container`",
+)
+READY_WITHOUT_TASKS: Final = _corrected(
+    "a ready service that loses all its tasks during a deploy",
+    "is shown as `ready`",
+    "has the message `no task is running`; its `State` stays",
+)
 HURRIED_ROLLBACKS: Final = _stack_default(
     "`skep stack rollback --now` during a rollback that a user has started",
     "undoes that rollback",

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from skep.api.errors import Conflict
 from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.stacks import StackStatus
 
 _PROMOTABLE_STATES = ("paused", "holding")
 
@@ -30,6 +31,17 @@ def select_promotions(
         lines = [f"{r.Service}: {r.Message}. {_advise(stack, r)}" for r in obstacles]
         raise Conflict("\n  ".join(["nothing was promoted:", *lines]))
     return selected
+
+
+def check_new_tasks(stack: StackStatus, rollouts: Sequence[RolloutStatus]) -> None:
+    """Refuse to promote a canary that does not run. Errors: Conflict."""
+    # A rollout may still count the tasks of a node that is down, unlike the stack's status.
+    down = {service.Name for service in stack.Services if not service.RunningTasks}
+    if names := [r.Service for r in rollouts if not r.NewTasks or r.Service in down]:
+        raise Conflict(
+            f"nothing was promoted: no new task of {', '.join(names)} is running. "
+            f"`skep stack ps {stack.Name}` shows the cause"
+        )
 
 
 def _advise(stack: str, rollout: RolloutStatus) -> str:

@@ -139,7 +139,9 @@ def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower:
     assert list_images(follower) == ["blog:3"] * 3
 
     output = shell.run(follower, example("roll-back.md", "history", {"--to": "--stack blog --to"}))
-    assert output.endswith("Revision 4 of stack blog is deployed.\n")
+    result, release = output.splitlines()[-2:]
+    assert result == "Revision 4 of stack blog is deployed."
+    assert release.startswith("Stack blog runs the release of revision 1 (")
     assert list_images(follower) == ["blog:1"] * 3
 
     leader = leader_of(swarm)

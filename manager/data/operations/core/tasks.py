@@ -9,10 +9,11 @@ from msgspec import Struct
 
 from manager.orchestrator.claims.core.consumers import State, list_claim_services, list_task_claims
 from manager.orchestrator.core.restart import is_finished
+from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
-from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.rollouts import active_rollout, is_halted
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.nodes import NodeState
@@ -63,9 +64,20 @@ def explain_delayed_stop(state: State, operation: VolumeOperation) -> str:
             return f"waits for a one-off task of {task.service_name} to end"
         if task.job_iteration is not None:
             return f"waits for the job {task.service_name} to end"
-        if not operation.is_for_deploy and active_rollout(state, task.service_id) is not None:
-            return f"waits for the rollout of {task.service_name} to end"
+        if not operation.is_for_deploy and (rollout := active_rollout(state, task.service_id)):
+            return _explain_rollout(task.service_name, rollout)
     return ""
+
+
+def _explain_rollout(name: str, rollout: Rollout) -> str:
+    reason = f"waits for the rollout of {name} to end"
+    if rollout.state is not RolloutState.PAUSED:
+        return reason
+    verb = "resume" if is_halted(rollout) else "promote"
+    return (
+        f"{reason}; it is paused until you run `skep rollout {verb} {name}` or "
+        f"`skep rollout abort {name}`"
+    )
 
 
 def group_replicas(tasks: Iterable[Task]) -> dict[str, list[Task]]:

@@ -54,7 +54,8 @@ def _add_drain_arguments(parser: argparse.ArgumentParser) -> None:
         "--deadline",
         type=lambda text: 0.0 if text in ("0", "0s") else parse_seconds(text),
         metavar="DURATION",
-        help="stop all remaining tasks after this time; 0 stops them now (default: 5m)",
+        help="stop all remaining tasks after this time, which starts after the moves of "
+        "--move-data; 0 stops them at once (default: 5m)",
     )
     parser.add_argument(
         "--move-data",

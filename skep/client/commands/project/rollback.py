@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from functools import partial
 
 from skep.api.behavior_changes.v0_4 import SECOND_ROLLBACK
-from skep.api.behavior_changes.v0_5 import HURRIED_ROLLBACKS
-from skep.api.errors import Conflict
+from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, HURRIED_ROLLBACKS
+from skep.api.errors import Conflict, SkepError
 from skep.api.types.contents import RotationState, RotationStatus, VersionUse
+from skep.api.types.releases import build_release
 from skep.api.types.rollouts import RolloutStatus
 from skep.api.types.stacks import ROLLBACK_SUMMARY, DeployState, StackHistoryEntry, StackStatus
 from skep.client.command import Command
@@ -25,9 +27,10 @@ from skep.client.connection.objects import fetch_if_allowed
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import print_object
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_warning
+from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import wait
 
+_SKIPPED_STATES = (DeployState.ROLLED_BACK, DeployState.SUPERSEDED)
 _UNDONE_STATES = (RotationState.ROLLING_BACK, RotationState.ROLLED_BACK)
 
 
@@ -43,16 +46,40 @@ def _roll_back(args: argparse.Namespace) -> int | None:
             can_hurry = args.now and stack.Defaults.includes(HURRIED_ROLLBACKS)
             is_hurried = can_hurry and revision.State is DeployState.DEPLOYING and not args.dry_run
             if _is_rollback(revision) and args.to is None and not is_hurried:
-                return _join_rollback(api, args, stack, revision)
-            return deploy.ROLLBACK.run(args)
+                return _name_release(api, args, _join_rollback(api, args, stack, revision))
+            return _name_release(api, args, deploy.ROLLBACK.run(args))
         if args.to is None:
             if rollouts := fetch_rollouts(api, stack):
                 return _abort_rollouts(api, args, rollouts)
             if revision is not None:
                 _check_last_result(stack, revision)
-        if args.restore_secrets is None:
+        # With newer defaults, the manager's blocking hazard stops this rollback.
+        if args.restore_secrets is None and not stack.Defaults.includes(BLOCKING_HAZARDS):
             _reject_failed_rotations(api, stack)
-        return deploy.ROLLBACK.run(args)
+        return _name_release(api, args, deploy.ROLLBACK.run(args))
+
+
+def _name_release(api: ApiClient, args: argparse.Namespace, exit_code: int | None) -> int | None:
+    """Print the release at which a successful rollback has ended, and return the exit code."""
+    if exit_code or args.dry_run or args.detach or args.quiet or args.format:
+        return exit_code
+    with suppress(SkepError):  # the rollback has succeeded, even if this request fails
+        history = api.get(api_path("stacks", args.stack, "revisions"), list[StackHistoryEntry])
+        if origin := _find_serving_origin(history):
+            release = build_release(origin.Number, origin.Commit, origin.Message or origin.Summary)
+            print_lines([f"Stack {args.stack} runs the release of revision {release.describe()}."])
+    return exit_code
+
+
+def _find_serving_origin(history: Sequence[StackHistoryEntry]) -> StackHistoryEntry | None:
+    """Return the revision that first deployed the serving release. `history` is newest first."""
+    origin = next((r for r in history if r.State not in _SKIPPED_STATES), None)
+    if origin is None or origin.State is not DeployState.DEPLOYED:
+        return None
+    for revision in history:
+        if origin.Summary == f"{ROLLBACK_SUMMARY}{revision.Number}":
+            origin = revision
+    return origin
 
 
 def _is_rollback(revision: StackHistoryEntry) -> bool:

@@ -15,7 +15,7 @@ from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.rollouts.watch import watch_rollout
 from skep.client.commands.stacks.watch import add_stable_flag, watch_deploy
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.core.promotion import select_promotions
+from skep.client.core.promotion import check_new_tasks, select_promotions
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.waiting import add_detach_flag, add_timeout_flag
@@ -51,6 +51,7 @@ def _promote(args: argparse.Namespace) -> int:
         rollouts = select_promotions(
             stack.Name, fetch_rollouts(api, stack), names, is_full=args.full
         )
+        check_new_tasks(stack, rollouts)
         _send_promotions(api, args, rollouts)
         return ExitCode.OK if args.detach else _wait(api, args, stack, rollouts)
 

@@ -11,6 +11,7 @@ from skep.api.types.objects import Driver, IDResponse
 from skep.api.types.secrets import Secret, SecretSpec
 from skep.client.command import Command, UsageError
 from skep.client.commands.listings import add_listing_flags
+from skep.client.commands.project.hints import suggest_full_name
 from skep.client.commands.secrets.rotate import read_content
 from skep.client.connection.api_client import ErrorResponse, api_path, connect
 from skep.client.connection.objects import list_objects
@@ -132,7 +133,8 @@ def _remove(kind: str, args: argparse.Namespace) -> int:
         try:
             api.call("DELETE", api_path(f"{kind}s", name))
         except ErrorResponse as error:
-            print_error(f"{args.prog}: {strip_rpc_prefix(error.message)}")
+            hint = suggest_full_name(args, kind, name, error)
+            print_error(f"{args.prog}: {strip_rpc_prefix(error.message)}{hint}")
             exit_code = ExitCode.FAILED
         else:
             print_lines([name])

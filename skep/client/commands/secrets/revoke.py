@@ -6,6 +6,7 @@ import argparse
 
 from skep.api.types.contents import RevokeRequest, RevokeResponse
 from skep.client.command import Command
+from skep.client.commands.project.hints import with_name_hint
 from skep.client.commands.secrets.rotate import parse_version
 from skep.client.connection.api_client import api_path, connect
 from skep.client.output.formats import add_format_flags, print_object
@@ -39,5 +40,5 @@ REVOKE = Command(
     "command exits with 1 while a service uses the value.",
     examples=("skep secret revoke db-password 3",),
     add_arguments=_add_arguments,
-    run=_revoke,
+    run=with_name_hint("secret", _revoke),
 )

@@ -31,6 +31,7 @@ from skep.api.types.contents import (
     UpdateAction,
 )
 from skep.client.command import Command, UsageError
+from skep.client.commands.project.hints import suggest_promotion, with_name_hint
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.connection.node import is_change_disabled
 from skep.client.exit_codes import ExitCode
@@ -199,7 +200,7 @@ def _define_rotate(kind: str, details: str, *examples: str) -> Command:
         f"{WAIT_HELP}",
         examples=examples,
         add_arguments=partial(_add_rotate_arguments, kind),
-        run=partial(_rotate, kind),
+        run=with_name_hint(kind, partial(_rotate, kind)),
     )
 
 
@@ -209,7 +210,7 @@ def _define_rollback(kind: str, name: str) -> Command:
         f"wait while the services are updated.\n\n{WAIT_HELP}",
         examples=(f"skep {kind} rollback {name}", f"skep {kind} rollback {name} --to 3"),
         add_arguments=partial(_add_rollback_arguments, kind),
-        run=partial(_roll_back, kind),
+        run=with_name_hint(kind, partial(_roll_back, kind)),
     )
 
 
@@ -265,7 +266,7 @@ def _poll(
         for service in paused:
             if (gate := _format_progress(service)) not in gates:
                 gates.add(gate)
-                command = f"skep rollout promote {service.Service}"
+                command = suggest_promotion(api, service.Service)
                 progress.warn(f"old tasks still use the previous version; waiting for `{command}`")
         return None
     return _report_result(progress, kind, name, services)

@@ -9,6 +9,7 @@ from functools import partial
 from skep.api.ids import short_id
 from skep.api.types.contents import Cause, HistoryEntry, VersionUse
 from skep.client.command import Command
+from skep.client.commands.project.hints import with_name_hint
 from skep.client.connection.api_client import api_path, connect
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_warning
@@ -81,7 +82,7 @@ def _define_history(kind: str, name: str) -> Command:
         "which services use it or keep it for a rollback. The content is never shown.",
         examples=(f"skep {kind} history {name}", f"skep {kind} history {name} --format json"),
         add_arguments=partial(_add_history_arguments, kind),
-        run=partial(_show_history, kind),
+        run=with_name_hint(kind, partial(_show_history, kind)),
     )
 
 
@@ -91,7 +92,7 @@ def _define_usage(kind: str, name: str) -> Command:
         f"labels that refer to the {kind}.",
         examples=(f"skep {kind} usage", f"skep {kind} usage {name}"),
         add_arguments=partial(_add_usage_arguments, kind),
-        run=partial(_show_usage, kind),
+        run=with_name_hint(kind, partial(_show_usage, kind)),
     )
 
 

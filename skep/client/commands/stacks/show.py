@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
+from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.releases import build_release
 from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus, WatchState
 from skep.client.command import Command, UsageError
@@ -57,7 +58,8 @@ def _format_revision(revision: StackHistoryEntry) -> Sequence[str]:
 
 def _format_short_row(revision: StackHistoryEntry) -> Sequence[str]:
     """Return a row that fits a terminal. Without a message, it has the start of the description."""
-    text = revision.Message or revision.Reason or revision.Summary
+    is_aborted = DeployReason.ABORTED in parse_deploy_reason(revision.Reason)
+    text = revision.Message or ("" if is_aborted else revision.Reason) or revision.Summary
     release = build_release(revision.Number, revision.Commit, text)
     return *_format_revision(revision)[:-1], release.Commit or "-", release.Message
 

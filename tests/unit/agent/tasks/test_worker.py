@@ -266,6 +266,16 @@ async def test_an_unhealthy_task_is_stopped_and_fails(
     assert harness.container.stops == 1
 
 
+async def test_unhealthy_task_that_exits_with_0_fails_as_unhealthy(harness: WorkerHarness) -> None:
+    harness.executor.probed, harness.executor.stop_exit_code = True, 0
+    harness.assign(TASK)
+    await harness.reported(TaskState.STARTING)
+
+    harness.container.health.set_result(False)
+
+    assert (await harness.reported(TaskState.FAILED)).Err == "task: unhealthy container"
+
+
 async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: WorkerHarness) -> None:
     """The task must get no new connections while it stops."""
     loops = start_loops(harness.networks.list_session_loops(harness.manager.link()))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +14,7 @@ from manager.logs import subscription
 from manager.logs.broker import LogBroker, PublishedLogs, SubscriptionClosed
 from manager.logs.core.merge import BUFFER_BYTES
 from manager.logs.core.selection import LogSelector
+from manager.logs.merged_lines import read_lines
 from manager.raft.proposals import NotLeader
 from manager.state.objects.task import Task
 from manager.tunnel.broker import NodeBroker, SubscriptionMessage
@@ -136,6 +138,20 @@ async def test_subscription_ends_when_all_nodes_have_finished() -> None:
 
         await reader.task
         assert reader.text == b"one two"
+
+
+async def test_merged_log_names_an_unavailable_node() -> None:
+    async with broker_harness() as harness:
+        logs = SimpleNamespace(
+            read=lambda *args: (c.data async for c in harness.broker.read(*args))
+        )
+        env = SimpleNamespace(store=harness.cluster.store, logs=logs)
+        await harness.sessions.register("w2", ARRIVAL)
+
+        text = b"".join([chunk async for chunk in read_lines(env, WEB, LogOptions())]).decode()
+
+        assert "node w2 is not available" in text
+        assert "w2 is fresh" in text
 
 
 async def test_unavailable_node_is_reported_at_the_end() -> None:

@@ -51,7 +51,7 @@ def test_restored_spec_keeps_its_deploy_and_a_manual_update_has_none(shop):
 
     status = inspect_rollout(shop.env, "shop_web")
     assert (status.StableRelease.describe(), status.NewRelease) == ("2 (Add a search)", None)
-    assert "revision 4 of the service:" in status.Message
+    assert "is on an update outside a deploy:" in status.Message
 
 
 @pytest.mark.parametrize("image", ["v1", "v2"])

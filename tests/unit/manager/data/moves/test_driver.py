@@ -11,6 +11,7 @@ from manager.data.restores.recover import recover_nodes
 from manager.nodes.operations import remove_node
 from manager.orchestrator.claims.core.placement import explain_pending
 from manager.orchestrator.claims.operations import release_claim
+from manager.rollouts.core.machine import RolloutCommand
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.errors import Conflict
 from skep.api.types.nodes import NodeAvailability
@@ -23,7 +24,7 @@ from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.stateful.cluster import NODES
 from tests.stateful.data.cluster import DataCluster
 from tests.unit.manager.orchestrator.claims.world import app, volume
-from tests.unit.manager.stacks.harness import Shop, stack
+from tests.unit.manager.stacks.harness import CANARY, Shop, stack
 
 PG, LOGS = volume("pg"), volume("logs", "/logs")
 ACTIVE_PHASES = [Phase.PREPARING, Phase.STOPPING, Phase.FINISHING, Phase.STARTING]
@@ -251,6 +252,19 @@ def test_move_waits_for_a_job_that_uses_the_volume(shop) -> None:
     check_moved(shop)
     (run,) = shop.view.tasks.by(service=shop.get("migrate").id)
     assert run.status.State is TaskState.COMPLETE
+
+
+def test_move_names_the_command_that_ends_a_paused_canary(shop) -> None:
+    uploads = volume("uploads", use="shared")
+    shop.launch(app("db", uploads, labels=CANARY))
+    shop.deploy(stack(app("db", uploads, image="v2", labels=CANARY)))
+
+    shop.move("uploads")
+    shop.wait(30)
+
+    assert "paused until you run `skep rollout promote shop_db`" in shop.operation.message
+    shop.control("db", RolloutCommand.PROMOTE)
+    shop.wait_for(Phase.COMPLETED)
 
 
 def test_update_during_the_stop_starts_on_the_new_node(shop) -> None:

@@ -40,9 +40,10 @@ def test_rollback_goes_back_exactly_one_release(
     shop.wait(seconds)
     assert state in project.skep("status --stack shop")
 
-    project.skep("rollback")
+    output = project.skep("rollback")
 
     assert project.images == {"v2"}
+    assert output.splitlines()[-1].startswith("Stack shop runs the release of revision 2 (")
 
 
 def test_rollback_after_a_failed_deploy_keeps_the_serving_release(
@@ -115,7 +116,12 @@ def test_rollback_during_a_rotations_canary_keeps_the_code(project: Project, sho
     assert get_keys(shop, "worker") == [b"first"]
 
 
-def test_second_rollback_does_not_spread_an_aborted_rotation(project: Project, shop: Shop) -> None:
+@pytest.mark.parametrize("defaults", ["0.4.0", "0.5.0"])
+def test_second_rollback_does_not_spread_an_aborted_rotation(
+    project: Project, shop: Shop, defaults: str
+) -> None:
+    project.deploy("v1", f"--defaults {defaults}")
+    project.deploy("v2", "--skip-canary", web=CANARY)
     project.rotate()
     project.skep("rollback")
 
@@ -124,3 +130,28 @@ def test_second_rollback_does_not_spread_an_aborted_rotation(project: Project, s
     project.skep("rollback")
 
     assert (project.images, get_keys(shop, "web")) == ({"v1"}, [b"first"])
+
+
+def test_rollback_to_a_rollback_names_the_original_commit_and_message(project: Project) -> None:
+    project.deploy("v3", "--commit 3f2a1c9 -m Search")
+    project.deploy("v4")
+    project.skep("rollback -m Ouch")
+    project.deploy("v5")
+
+    assert project.skep("rollback").endswith("the release of revision 3 (3f2a1c9: Search).\n")
+
+
+def test_undone_replacement_of_a_canary_names_the_stable_release(project: Project) -> None:
+    project.deploy("v3", "--until-paused", web=CANARY)
+    project.deploy("v4", "--until-paused --replace", web=CANARY)
+
+    assert "the release of revision 2 (" in project.skep("rollback")
+    assert project.images == {"v2"}
+
+
+def test_history_describes_an_aborted_revision_by_its_changes(project: Project) -> None:
+    project.deploy("v3", "--until-paused", web=CANARY)
+    project.skep("rollback")
+
+    assert "updated shop_web" in project.skep("stack history shop").splitlines()[1]
+    assert "aborted by" in project.skep("stack history --wide shop")

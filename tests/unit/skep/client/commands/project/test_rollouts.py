@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.stateful.cluster import NODES
 from tests.unit.manager.stacks.harness import CANARY, Shop
 from tests.unit.skep.client.commands.project.harness import Project
 
@@ -75,7 +76,22 @@ def test_repeated_promotion_does_not_end_the_bake(project: Project, shop: Shop) 
 def test_promote_waits_for_the_canaries_of_a_rotation(project: Project) -> None:
     project.rotate()
     assert list_shares(project) == ["shop_web=25", "shop_worker=25"]
+    assert "is on an update outside a deploy:" in project.skep("rollout status shop_web")
 
     project.skep("promote")
 
     assert list_shares(project) == []
+
+
+def test_services_whose_nodes_are_down_are_neither_promoted_nor_ready(
+    project: Project, shop: Shop
+) -> None:
+    project.deploy("v2", "--until-paused", web=GATES)
+    assert project.skep("status --stack shop").endswith(" ready\n")
+    for node_id in NODES:
+        shop.cut_off(node_id, loses_power=True)
+    shop.wait(25)
+
+    assert "no new task of shop_web is running" in project.skep("promote", 1)
+    assert "no new task of shop_web is running" in project.skep("promote --full web", 1)
+    assert project.skep("status --stack shop").endswith(" no task is running\n")
