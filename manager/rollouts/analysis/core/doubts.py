@@ -31,6 +31,8 @@ MIN_RESPONSES: Final = 5
 _MARGIN: Final = 0.02
 _STATUS_MARGIN: Final = 0.1
 _MAJORITY: Final = 0.5
+_MIN_HITS: Final = 4
+_MIN_HITS_OF_MAJORITY: Final = 3
 # For each quantile of the stable tasks, the fraction of canary responses that may be much slower.
 _MAX_SLOW_RATIOS: Final = {0.5: 0.75, 0.95: 0.15}
 
@@ -89,5 +91,6 @@ def is_slower(canary: RequestCount, stable: RequestCount, *, is_baseline: bool) 
 
 
 def _exceeds(hits: int, trials: int, ratio: float) -> bool:
-    """Compare without the first hit, so that a single bad request never holds a step."""
-    return hits - 1 > ratio * trials
+    """Compare without the first hit, and ignore the few hits that a good release may have."""
+    min_hits = _MIN_HITS_OF_MAJORITY if hits > _MAJORITY * trials else _MIN_HITS
+    return hits >= min_hits and hits - 1 > ratio * trials

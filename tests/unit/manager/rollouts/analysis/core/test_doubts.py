@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from manager.rollouts.analysis.core.doubts import is_far_above
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict
 from skep.api.types.gateway import Side
@@ -58,10 +59,12 @@ def test_new_leader_finds_the_doubt_in_its_first_report() -> None:
     ("share", "errors", "labels", "undecided"),
     [
         (50, 1, {}, []),
+        (50, 2, {}, []),
+        (50, 3, {}, []),
         (50, 4, {}, ["errors"]),
         (100, 4, {}, ["errors"]),
         (50, 4, {"compare": "off"}, []),
-        (50, 2, {"compare": "off", "max_errors": "1%"}, ["max-errors"]),
+        (50, 2, {"compare": "off", "max_errors": "1%"}, []),
     ],
 )
 def test_few_errors_hold_the_step_until_good_requests_outweigh_them(
@@ -109,3 +112,18 @@ def test_good_canaries_are_rarely_held_and_soon_released() -> None:
             assert canary.now_s < 300
 
     assert held_count <= 10
+
+
+@pytest.mark.parametrize(("hits", "trials", "holds"), [(2, 2, False), (3, 5, True), (3, 6, False)])
+def test_three_bad_requests_hold_a_step_only_as_the_majority(hits, trials, holds) -> None:
+    assert is_far_above(hits, trials, 0) == holds
+
+
+def test_exceeded_limit_is_undecided_until_it_fails_at_the_end_of_the_step() -> None:
+    canary = Canary(50, compare="off", max_errors="5%")
+    canary.gateways[0].send(canary.rollout, Side.CANARY, 4, BROKEN)
+    canary.gateways[0].send(canary.rollout, Side.CANARY, 16)
+    canary.report()
+
+    assert list_undecided(canary.analyzer) == ["max-errors"]
+    assert canary.analyzer.end_step().failure.startswith("max-errors")
