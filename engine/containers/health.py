@@ -26,6 +26,7 @@ from engine.containers.core.health import (
     truncate_output,
     with_first_start_pace,
 )
+from engine.containers.core.secret_env import SecretMask
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_create import prepare_process, publish_exec_event
@@ -103,6 +104,7 @@ def _may_probe_early(env: ContainersEnv, record: ContainerRecord) -> bool:
 async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, probe: Probe) -> None:
     """Probe until the container exits or restarts; skip probes while it is paused."""
     tracked, is_retry = env.tracker.get_or_create(container_id), False
+    secret_mask = SecretMask()
     # The start period runs on the monotonic clock, so that a jump of the wall clock cannot end it.
     started_s = env.clock.now_s() - max(env.clock.now_ns() - started_ns, 0) / SECOND_NS
 
@@ -118,7 +120,7 @@ async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, pr
             continue
         uptime_ns = read_uptime_ns()
         try:
-            result = await _run_probe(env, record, probe)
+            result = await _run_probe(env, record, probe, secret_mask)
         except _ProbeNotRun as error:
             # A single failure is not reported: the container may just be exiting.
             if is_retry and tracked.probe_error != str(error):
@@ -174,7 +176,9 @@ async def _try_write(env: ContainersEnv, record: ContainerRecord) -> None:
         log.warning("container.health_not_saved", container_id=record.id, reason=error.message)
 
 
-async def _run_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe) -> ProbeResult:
+async def _run_probe(
+    env: ContainersEnv, record: ContainerRecord, probe: Probe, secret_mask: SecretMask
+) -> ProbeResult:
     """Run a probe until it exits or times out; it is not listed among the container's execs.
 
     Errors:  _ProbeNotRun.
@@ -186,7 +190,8 @@ async def _run_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe) 
     publish_exec_event(env, record, instance, f"exec_create: {command}")
     publish_exec_event(env, record, instance, f"exec_start: {command}")
     try:
-        mask = partial(mask_output, env, record, await read_secret_values(env, record))
+        secrets = await read_secret_values(env, record)
+        mask = partial(mask_output, env, record, secrets, mask=secret_mask)
         spec = await prepare_process(env, record, instance, None)
         monitored, stream = await env.monitor.exec(spec)
         exit_code, output = await _wait_for_probe(env, monitored, stream, probe, mask)

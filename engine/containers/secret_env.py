@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from engine.containers.core.secret_env import mask_values
+from engine.containers.core.secret_env import SecretMask
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from skep.api.env_files import parse_env_secret
@@ -69,13 +69,15 @@ async def mask_output(
     output: bytes,
     *,
     is_truncated: bool,
+    mask: SecretMask | None = None,
 ) -> bytes:
     """Mask a command's output. `secrets` are the container's values at the command's start."""
     if not output or not secrets:
         return output
     with suppress(SkepError):  # a reload may have switched the files while the command ran
         secrets = secrets | await read_secret_values(env, record)
-    return await asyncio.to_thread(mask_values, output, secrets, is_truncated=is_truncated)
+    mask = mask or SecretMask()
+    return await asyncio.to_thread(mask.apply, output, secrets, is_truncated=is_truncated)
 
 
 def _format_variable(name: str, content: bytes) -> str:

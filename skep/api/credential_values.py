@@ -47,6 +47,14 @@ def is_setting(name: str, value: str) -> bool:
     return bool(is_known) and not _EMBEDDED.search(value)
 
 
+def may_show_setting(name: str, value: str) -> bool:
+    """Return whether a secret's setting needs no mask: neither name nor value raises a doubt."""
+    words = _normalize(name)
+    is_doubtful = _CREDENTIAL_WORD.search(words) or "AUTH" in words or _looks_random(value)
+    is_switch = value.lower() in (*_SWITCHES, "null")
+    return is_switch or bool(_SETTING_SUFFIX.search(words) and not is_doubtful)
+
+
 def locate_credentials(name: str, value: str) -> list[tuple[int, int]]:
     """Return the spans of the passwords inside a value, or of a value that is a credential."""
     if spans := [match.span(1 if match[1] else 2) for match in _EMBEDDED.finditer(value)]:

@@ -6,19 +6,23 @@ from collections.abc import Collection
 
 from engine.core.process_table import ProcessTable
 from skep.api.errors import Forbidden
-from skep.api.secret_parts import list_secret_parts
+from skep.api.secret_parts import list_secret_parts, strip_settings
 
 _MASK = b"[secret]"
 
 
-def mask_values(output: bytes, secrets: Collection[bytes], *, is_truncated: bool) -> bytes:
-    """Replace secrets, and the values inside them, in a command's output.
+def list_masked_values(secrets: Collection[bytes]) -> set[bytes]:
+    """Return the secrets and the values inside them, except harmless settings."""
+    texts = (strip_settings(secret.decode("utf-8-sig", "replace")) for secret in secrets)
+    parts = {part.encode() for text in texts for part in list_secret_parts(text)}
+    return {*parts, *filter(None, map(bytes.strip, secrets))}
+
+
+def mask_values(output: bytes, values: Collection[bytes], *, is_truncated: bool) -> bytes:
+    """Replace the result of `list_masked_values` in a command's output.
 
     is_truncated: the output was truncated, possibly in the middle of a value.
     """
-    values = {secret.strip() for secret in secrets} - {b""}
-    for secret in secrets:
-        values.update(map(str.encode, list_secret_parts(secret.decode("utf-8-sig", "replace"))))
     hidden = bytearray(len(output))
     for value in values:
         start = output.find(value)
@@ -33,6 +37,20 @@ def mask_values(output: bytes, secrets: Collection[bytes], *, is_truncated: bool
         end = hidden.find(0, start)
         position = end if end >= 0 else len(output)
     return b"".join([*parts, output[position:]])
+
+
+class SecretMask:
+    """Masks the output of a repeated command, and splits its secrets only when they change."""
+
+    def __init__(self) -> None:
+        self._secrets: set[bytes] = set()
+        self._values: set[bytes] = set()
+
+    def apply(self, output: bytes, secrets: set[bytes], *, is_truncated: bool) -> bytes:
+        """Return the output without the secrets and the values inside them."""
+        if secrets != self._secrets:
+            self._secrets, self._values = secrets, list_masked_values(secrets)
+        return mask_values(output, self._values, is_truncated=is_truncated)
 
 
 def check_process_table(table: ProcessTable, names: Collection[str]) -> None:
