@@ -21,7 +21,6 @@ from agent.readiness.core.verdict import GRACE_S, find_regression, get_grace_s, 
 from agent.readiness.probes import PortProbes, ProbedContainer
 from skep.api.databases import is_database_server
 from skep.api.errors import Internal, SkepError
-from skep.api.first_starts import START_PERIOD_NS
 from skep.api.labels.http import http_settings
 from skep.api.readiness import (
     describe_fault,
@@ -151,12 +150,9 @@ class ReadinessMonitor:
         The wait has a limit, since a database may serve only a Unix socket.
         """
         container = self._probes.describe(container_id)
-        if (
-            not (container.is_new_database and container.exposed_ports)
-            or container.uses_host_network
-        ):
+        if not container.exposed_ports or container.uses_host_network:
             return
-        due_s = self._clock.now_s() + START_PERIOD_NS / 1e9
+        due_s = self._clock.now_s() + container.initialization_wait_s
         while self._clock.now_s() < due_s:
             listeners = await self._list_listeners(container_id)
             if listeners is None or not all(ip_address(s.address).is_loopback for s in listeners):

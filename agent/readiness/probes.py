@@ -12,7 +12,7 @@ from agent.executor.core.connections import parse_exposed_tcp_ports
 from engine.containers.core.health import build_probe
 from engine.containers.env import ContainersEnv
 from skep.api.errors import Internal
-from skep.api.first_starts import FIRST_START_LABEL, NEW_DATABASE
+from skep.api.first_starts import compute_database_wait_s
 from skep.api.types.readiness import TcpListener
 
 _STATUS_LINE_BYTES: Final = len("HTTP/1.1 200")
@@ -20,14 +20,17 @@ _MAX_BODY_READS, _READ_BYTES, _BODY_TIMEOUT_S = 16, 1 << 16, 0.05
 
 
 class ProbedContainer(Struct, frozen=True, kw_only=True):
-    """The settings of a container that decide how it is probed, including its image's."""
+    """The settings of a container that decide how it is probed, including its image's.
+
+    initialization_wait_s:  how much longer the node waits for a new database to listen.
+    """
 
     image: str = ""
     command: tuple[str, ...] = ()
     exposed_ports: frozenset[int] = frozenset()
     has_health_check: bool = False
     uses_host_network: bool = False
-    is_new_database: bool = False
+    initialization_wait_s: float = 0
 
 
 class PortProbes(Protocol):
@@ -52,14 +55,15 @@ class EngineProbes:
     def describe(self, container_id: str) -> ProbedContainer:
         """Return the settings of a container that has been started."""
         record = self._env.store.resolve(container_id)
-        config = record.config
+        config, labels = record.config, record.config.Labels or {}
+        uptime_s = max(self._env.clock.now_ns() - record.state.started_ns, 0) / 1e9
         return ProbedContainer(
             image=config.Image,
             command=(*(config.Entrypoint or ()), *(config.Cmd or ())),
             exposed_ports=frozenset(parse_exposed_tcp_ports(config.ExposedPorts or {})),
             has_health_check=build_probe(config) is not None,
             uses_host_network=record.host_config.NetworkMode == "host",
-            is_new_database=(config.Labels or {}).get(FIRST_START_LABEL) == NEW_DATABASE,
+            initialization_wait_s=compute_database_wait_s(labels, uptime_s),
         )
 
     async def list_listeners(self, container_id: str) -> list[TcpListener] | None:

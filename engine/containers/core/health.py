@@ -11,7 +11,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.first_starts import FIRST_START_LABEL, START_PERIOD_NS
+from skep.api.first_starts import START_PERIOD_NS, get_wait_limit_ns
 from skep.api.types.containers import ContainerConfig
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -39,6 +39,7 @@ class Probe(Struct, frozen=True, kw_only=True):
     """A container's health check, with defaults applied; durations are in nanoseconds.
 
     starts_early:  in the start period, the pauses grow from 0.1 s to the start interval.
+    first_start_ns:  the uptime until which new data is probed only at the regular interval.
     """
 
     command: list[str]
@@ -48,6 +49,7 @@ class Probe(Struct, frozen=True, kw_only=True):
     start_interval_ns: int = _DEFAULT_START_INTERVAL_NS
     retries: int = _DEFAULT_RETRIES
     starts_early: bool = False
+    first_start_ns: int = 0
 
 
 class ProbeResult(Struct, frozen=True, kw_only=True):
@@ -87,9 +89,9 @@ def with_first_start_pace(probe: Probe, config: ContainerConfig) -> Probe:
     """Keep a stack's default start period from probing new data earlier than Compose does."""
     check = config.Healthcheck
     has_default_period = check and check.StartPeriod == START_PERIOD_NS and not check.StartInterval
-    if not has_default_period or FIRST_START_LABEL not in (config.Labels or ()):
+    if not has_default_period:
         return probe
-    return replace(probe, start_interval_ns=min(probe.interval_ns, _MAX_FIRST_START_INTERVAL_NS))
+    return replace(probe, first_start_ns=get_wait_limit_ns(config.Labels or {}))
 
 
 def _parse_test_command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
@@ -105,6 +107,8 @@ def _parse_test_command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
 def next_probe_delay_ns(state: HealthState, probe: Probe, uptime_ns: int) -> int:
     """Return the time until the next probe of a container that has run for `uptime_ns`."""
     if state.status is HealthStatus.STARTING and uptime_ns < probe.start_period_ns:
+        if (remaining_ns := probe.first_start_ns - uptime_ns) > probe.start_interval_ns:
+            return min(probe.interval_ns, remaining_ns, _MAX_FIRST_START_INTERVAL_NS)
         early_ns = max(_FIRST_EARLY_PROBE_NS, uptime_ns // 2)
         return (
             min(early_ns, probe.start_interval_ns)

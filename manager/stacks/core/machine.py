@@ -17,7 +17,8 @@ While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each ste
 Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
 
 Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
-undo the deploy. Only its own crashes hold or fail it (readiness.py, rollouts/core/crashes.py).
+undo the deploy. Only its own crashes (readiness.py, rollouts/core/crashes.py) or a listener on
+loopback (loopback.py) hold or fail it.
 The functions are pure: transitions.py performs a transition's side effects.
 """
 

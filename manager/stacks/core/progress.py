@@ -32,6 +32,7 @@ from manager.stacks.core.backups import iter_backup_progress
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavailable
 from manager.stacks.core.first_starts import list_spared_services
 from manager.stacks.core.hotfix import is_running_job
+from manager.stacks.core.loopback import find_loopback_fault
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls
 from manager.stacks.core.readiness import find_readiness_failure, get_probation_ns, list_new_crashes
@@ -86,6 +87,7 @@ def assess_deploy(
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
         return [*services, *_iter_stopping_services(view, revision, now_ns)]
+    services = [_check_loopback(view, revision, s, now_ns) for s in services]
     if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
         services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
     services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
@@ -236,6 +238,23 @@ def _has_relapsed(view: View | Transaction, revision: StackRevision, service: Se
     return any(
         t.ended_ns >= revision.progress_ns and t.attempt < MAX_CRASHES for t in crashes
     ) and not any(active_rollout(view, watched.id) for watched in revision.watched)
+
+
+def _check_loopback(
+    view: View | Transaction, revision: StackRevision, progress: ServiceProgress, now_ns: int
+) -> ServiceProgress:
+    """Hold and then fail a service that listens only on loopback, even if it was ready earlier."""
+    if progress.state not in (ServiceState.READY, ServiceState.STARTING):
+        return progress
+    fault = find_loopback_fault(view, revision, view.services.require(progress.id))
+    if fault is None:
+        return progress
+    return replace(
+        progress,
+        state=ServiceState.FAILED if 0 < fault.due_ns <= now_ns else ServiceState.STARTING,
+        message=sanitize_line(fault.message),
+        wake_ns=min(filter(None, (progress.wake_ns, fault.due_ns)), default=0),
+    )
 
 
 def _check_crash_loop(

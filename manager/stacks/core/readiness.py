@@ -75,7 +75,9 @@ def get_probation_ns(task: Task, crashes: Sequence[Task]) -> int:
     return min(max(runs_ns, default=0), MINUTE_NS)
 
 
-def iter_port_faults(view: View, service: Service) -> Iterator[tuple[Task, PortReport, str]]:
+def iter_port_faults(
+    view: View | Transaction, service: Service
+) -> Iterator[tuple[Task, PortReport, str]]:
     """Yield each task that gets traffic and has a fault, with the port and a description."""
     ports = _list_judged_ports(service)
     ignores_requests = READINESS.read(service.spec.Labels) is ReadinessMode.LISTEN
@@ -90,7 +92,7 @@ def iter_port_faults(view: View, service: Service) -> Iterator[tuple[Task, PortR
         # Many files publish optional ports, such as a debugger's.
         is_in_use = has_udp or any(port.State.is_open for port in states)
         is_optional = is_in_use and not find_former_ports(service, task)
-        for port in states:
+        for port in sorted(states, key=lambda p: is_in_use or p.State is not PortState.LOOPBACK):
             if (is_optional and port.State is PortState.CLOSED) or (
                 ignores_requests and port.State >= PortState.SILENT
             ):

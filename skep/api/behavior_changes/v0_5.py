@@ -321,6 +321,11 @@ NEW_DATABASES: Final = _corrected(
     "may count as ready, and a rollback removes it at once",
     "is ready once it listens; a rollback waits up to two minutes, and names an interruption",
 )
+FULL_FIRST_START_WAITS: Final = _stack_default(
+    "the waits for a task with new data, in a deploy with a short `--deadline`",
+    "end after half the deadline",
+    "last up to five minutes, and can fail the deploy",
+)
 STACK_REVISION_NUMBERS: Final = _stack_default(
     "the text about a stack's canary or history",
     "has the service's revision numbers, and every column",
@@ -415,6 +420,11 @@ UNREACHABLE_TASKS: Final = _corrected(
     "a new task that listens only on a wrong address or port, unlike the old tasks",
     "counts as running after at most 30 s",
     "fails a deploy, a rollout, a start-first update, or the update of a routed service",
+)
+UNREACHABLE_NEW_SERVICES: Final = _corrected(
+    "a stack's new service that opens its published or routed ports only on loopback",
+    "is deployed",
+    "fails the deploy",
 )
 CLOSED_PORTS: Final = _corrected(
     "a new task that has not yet opened any of the old tasks' ports",

@@ -1,6 +1,8 @@
 """The ports of simulated containers, which their variables choose.
 
 BIND:          the listeners, such as `127.0.0.1:80 0.0.0.0:81`; by default its published ports.
+EXPOSES:       the ports that its image exposes.
+LOOPBACK_FOR:  the seconds for which it listens on loopback instead.
 OPENS_AFTER:   the seconds until it listens.
 LOADS_AFTER:   the seconds until it answers requests.
 RESETS_FOR:    the seconds for which it resets connections.
@@ -11,6 +13,7 @@ import asyncio
 
 from agent.readiness.probes import ProbedContainer
 from skep.api.errors import NoSuchContainer
+from skep.api.first_starts import compute_database_wait_s
 from skep.api.types.readiness import TcpListener
 from tests.sim.cluster.engine import Container, SimulatedEngine
 
@@ -24,7 +27,8 @@ def list_listeners(container: Container) -> list[TcpListener]:
     default = " ".join(f"0.0.0.0:{port.TargetPort}" for port in container.spec.ports)
     binds = (bind.split(":") for bind in container.variables.get("BIND", default).split())
     is_open = not get_wait_s(container, "OPENS_AFTER")
-    return [TcpListener(address, int(port)) for address, port in binds if is_open]
+    loopback = "127.0.0.1" if get_wait_s(container, "LOOPBACK_FOR") else ""
+    return [TcpListener(loopback or address, int(port)) for address, port in binds if is_open]
 
 
 class SimulatedProbes:
@@ -34,12 +38,16 @@ class SimulatedProbes:
         self._engine = engine
 
     def describe(self, container_id: str) -> ProbedContainer:
-        request = self._get(container_id).spec.request
+        container = self._get(container_id)
+        request = container.spec.request
+        uptime_s = asyncio.get_running_loop().time() - container.started_s
         return ProbedContainer(
             image=request.Image,
             command=tuple(request.Cmd or ()),
             has_health_check=bool(request.Healthcheck),
             uses_host_network=request.HostConfig.NetworkMode == "host",
+            exposed_ports=frozenset(map(int, container.variables.get("EXPOSES", "").split())),
+            initialization_wait_s=compute_database_wait_s(request.Labels or {}, uptime_s),
         )
 
     async def list_listeners(self, container_id: str) -> list[TcpListener] | None:

@@ -15,6 +15,10 @@ from tests.sim.cluster.test_services import create, read_update_state, update
 
 PUBLISHED = 8080
 LOOPBACK = "127.0.0.1:8000"
+DATABASE = {
+    "Image": "postgres:17",
+    "Mounts": [{"Type": "volume", "Source": "site_rows", "Target": "/var/lib/postgresql/data"}],
+}
 CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "50:5s,100"}
 
 
@@ -197,10 +201,11 @@ async def test_restart_outside_a_deploy_is_reported_but_not_stopped(
 
 
 @simulated(managers=1)
-async def test_first_deploy_and_status_name_an_unreachable_service(cluster):
+async def test_existing_service_on_loopback_is_only_reported_with_old_defaults(cluster):
     fault = "listens on 127.0.0.1:8000 only: bind it to 0.0.0.0"
+    await deploy(cluster, BIND=LOOPBACK, defaults="0.4.0", labels={"skep.readiness": "off"})
 
-    assert await deploy(cluster, BIND=LOOPBACK) == ""
+    assert await deploy(cluster, BIND=LOOPBACK, defaults="0.4.0", VERSION=2) == ""
 
     (service,) = (await cluster.request("GET", "/stacks/site"))["Services"]
     assert service["Unproven"] == f"it {fault}"
@@ -212,7 +217,7 @@ async def test_first_deploy_and_status_name_an_unreachable_service(cluster):
     [
         ({}, "error"),
         ({"defaults": "0.4.0"}, "warning"),
-        ({"defaults": "0.4.0", "BIND": "127.0.0.1:5678"}, "error"),
+        ({"defaults": "0.4.0", "BIND": "127.0.0.1:5678", "OPENS_AFTER": 20}, "error"),
     ],
 )
 @simulated(managers=1)
@@ -316,3 +321,52 @@ async def test_baseline_outlasts_the_leader_and_the_daemons(cluster):
         await asyncio.sleep(15)
 
     assert "status 500" in await deploy(cluster, STATUS=500)
+
+
+@pytest.mark.parametrize(
+    ("options", "prefix"),
+    [
+        ({}, ""),
+        ({"labels": {"skep.http.port": "8000"}, "OPENS_AFTER": 10}, ""),
+        ({"defaults": "0.4.0"}, "no progress for 100 s: "),
+        ({"ports": [443, 8000]}, "no progress for 100 s: "),
+    ],
+)
+@simulated(managers=1)
+async def test_first_deploy_on_loopback_fails(cluster, options, prefix):
+    reason = await deploy(cluster, BIND=LOOPBACK, **options)
+
+    assert reason.startswith(f"{prefix}service site_web: it listens on 127.0.0.1:8000 only")
+    assert cluster.list_running() == []
+
+
+@pytest.mark.parametrize(
+    ("options", "min_s", "max_s"),
+    [
+        ({}, 0, 10),
+        ({"BIND": ""}, 0, 10),
+        ({"ports": [5678, 8000], "BIND": "127.0.0.1:5678 0.0.0.0:8000"}, 0, 10),
+        ({"LOOPBACK_FOR": 40}, 40, 55),
+        ({"LOOPBACK_FOR": 70, "container": {"Args": ["mongod"]}}, 70, 95),
+    ],
+)
+@simulated(managers=1)
+async def test_first_deploy_waits_only_while_on_loopback(cluster, options, min_s, max_s):
+    started_s = asyncio.get_running_loop().time()
+
+    assert await deploy(cluster, **options) == ""
+    assert min_s < asyncio.get_running_loop().time() - started_s < max_s
+
+
+@pytest.mark.parametrize(
+    ("defaults", "bind", "wait_s"), [("0.4.0", "", 50), ("0.5.0", "0.0.0.0:5432", 70)]
+)
+@simulated(managers=1)
+async def test_new_database_gets_half_the_deadline_with_old_defaults(
+    cluster, defaults, bind, wait_s
+):
+    database = {"ports": [], "container": DATABASE, "EXPOSES": 5432, "OPENS_AFTER": 70}
+    started_s = asyncio.get_running_loop().time()
+
+    assert await deploy(cluster, defaults=defaults, BIND=bind, **database) == ""
+    assert wait_s < asyncio.get_running_loop().time() - started_s < wait_s + 15

@@ -40,7 +40,11 @@ from manager.orchestrator.claims.core.consumers import (
     needs_claim,
     uses_claim,
 )
-from manager.orchestrator.claims.core.first_starts import expect_first_start, record_first_start
+from manager.orchestrator.claims.core.first_starts import (
+    build_wait_labels,
+    expect_first_start,
+    record_first_start,
+)
 from manager.orchestrator.claims.core.labels import (
     is_bound_task,
     is_stateful_task,
@@ -144,6 +148,7 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         labels |= expect_first_start(tx, consumer, task)
     if _keeps_anonymous_volumes(tx, consumer):
         labels[KEEPS_ANONYMOUS_LABEL] = ""
+    labels |= build_wait_labels(tx, consumer, task)
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
 
 

@@ -28,12 +28,21 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, FirstStart
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.stacks import find_latest
+from skep.api.behavior_changes.v0_5 import FULL_FIRST_START_WAITS
 from skep.api.databases import get_program_image
-from skep.api.first_starts import FIRST_START_LABEL, initializes_database
+from skep.api.first_starts import (
+    FIRST_START_LABEL,
+    START_PERIOD_NS,
+    WAIT_LIMIT_LABEL,
+    initializes_database,
+)
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.claims import describe_data
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.tasks import TaskState
+from skep.process.times import SECOND_NS
 
 _KILL_REASONS: Final = (TaskReason.UNHEALTHY, TaskReason.NODE_RESTARTED, TaskReason.OUT_OF_MEMORY)
 
@@ -54,6 +63,18 @@ def expect_first_start(tx: Transaction, consumer: VolumeConsumer, task: Task) ->
             start = FirstStart(source=mount.source, service_name=task.service_name, task_id=task.id)
             tx.claims.update(replace(claim, first_start=start))
     return labels
+
+
+def build_wait_labels(state: State, consumer: VolumeConsumer, task: Task) -> dict[str, str]:
+    """Return the labels that limit a task's waits on new data. Its image may declare such data."""
+    revision = find_latest(state, consumer.stack) if consumer.has_auto_claims else None
+    if revision is None:
+        return {}
+    limit_ns = START_PERIOD_NS
+    if not revision.defaults.includes(FULL_FIRST_START_WAITS):
+        for update in filter(None, (revision, active_rollout(state, task.service_id))):
+            limit_ns = min(limit_ns, update.deadline_ns // 2 or limit_ns)
+    return {WAIT_LIMIT_LABEL: f"{limit_ns // SECOND_NS}s"}
 
 
 def _is_unused(claim: Claim, source: str) -> bool:

@@ -18,7 +18,7 @@ from engine.containers.core.health import (
     truncate_output,
     with_first_start_pace,
 )
-from skep.api.first_starts import FIRST_START_LABEL, START_PERIOD_NS
+from skep.api.first_starts import START_PERIOD_NS, WAIT_LIMIT_LABEL
 from skep.api.types.containers import ContainerConfig, HealthConfig
 
 SECOND = 1_000_000_000
@@ -162,8 +162,18 @@ def test_early_probes_slow_down_to_the_start_interval() -> None:
 )
 def test_default_start_period_does_not_probe_new_data_early(is_new, settings, delay_s) -> None:
     check = HealthConfig(Test=["CMD", "x"], **{"StartPeriod": START_PERIOD_NS, **settings})
-    config = ContainerConfig(Healthcheck=check, Labels={FIRST_START_LABEL: ""} if is_new else {})
+    config = ContainerConfig(Healthcheck=check, Labels={WAIT_LIMIT_LABEL: "300s"} if is_new else {})
 
     probe = with_first_start_pace(build_probe(config), config)
 
     assert next_probe_delay_ns(HealthState(), probe, 0) == delay_s * SECOND
+
+
+@pytest.mark.parametrize(("uptime_s", "delay_s"), [(0, 30), (30, 10), (40, 5)])
+def test_new_data_is_probed_at_the_start_interval_after_its_limit(uptime_s, delay_s) -> None:
+    check = HealthConfig(Test=["CMD", "x"], StartPeriod=START_PERIOD_NS)
+    config = ContainerConfig(Healthcheck=check, Labels={WAIT_LIMIT_LABEL: "40s"})
+
+    probe = with_first_start_pace(build_probe(config), config)
+
+    assert next_probe_delay_ns(HealthState(), probe, uptime_s * SECOND) == delay_s * SECOND
