@@ -1,6 +1,6 @@
 """List the listening TCP sockets of a network namespace, without connecting to them.
 
-Source:  sock_diag(7); linux/inet_diag.h; Documentation/networking/proc_net_tcp.rst.
+Source:  sock_diag(7); linux/inet_diag.h.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from engine.networks.adapters.netlink_attributes import parse_attributes
 from engine.networks.adapters.netlink_socket import NetlinkSocket
 from engine.networks.adapters.netns import enter_network
 from skep.api.types.readiness import TcpListener
+from skep.process.tcp_table import LISTEN, parse_tcp_table
 
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _INET_DIAG_SKV6ONLY = 4, 20, 11
-_TCP_LISTEN = 10
 _REQUEST = struct.Struct("=BBxxI48x")
 _REPLY = struct.Struct("!4xH2x16s48x")
 
@@ -37,7 +37,7 @@ def iter_from_netlink() -> Iterator[TcpListener]:
     """Yield the listeners of the thread's namespace. Errors: OSError."""
     with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
         for family, address_bytes in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
-            request = _REQUEST.pack(family, socket.IPPROTO_TCP, 1 << _TCP_LISTEN)
+            request = _REQUEST.pack(family, socket.IPPROTO_TCP, 1 << LISTEN)
             for reply in netlink.dump(_SOCK_DIAG_BY_FAMILY, request):
                 port, address = _REPLY.unpack_from(reply)
                 attributes = dict(parse_attributes(reply[_REPLY.size :]))
@@ -48,13 +48,9 @@ def iter_from_netlink() -> Iterator[TcpListener]:
 def iter_from_procfs() -> Iterator[TcpListener]:
     """Yield the same listeners more slowly, and without `is_ipv6_only`. Errors: OSError."""
     for path in Path("/proc/thread-self/net").glob("tcp*"):
-        for line in path.read_text().splitlines()[1:]:
-            _, local, _, state, _ = line.split(None, 4)
-            if int(state, 16) == _TCP_LISTEN:
-                address, _, port = local.partition(":")
-                words = struct.iter_unpack("!I", bytes.fromhex(address))
-                packed = b"".join(struct.pack("=I", *word) for word in words)
-                yield TcpListener(_format_address(packed), int(port, 16))
+        for row in parse_tcp_table(path.read_text()):
+            if row.state == LISTEN:
+                yield TcpListener(_format_address(row.packed_address), row.port)
 
 
 def _format_address(packed: bytes) -> str:
