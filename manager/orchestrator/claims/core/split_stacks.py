@@ -21,13 +21,18 @@ from manager.orchestrator.claims.core.same_node import (
     list_followed_members,
     list_members,
 )
+from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.updater import is_updating
+from manager.orchestrator.drain.core.budget import get_budget
+from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import get_node_name, is_schedulable, may_keep_tasks
+from manager.state.queries.node_status import get_node_name, is_schedulable, is_up, may_keep_tasks
 from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.tasks import TaskState
 
 
 def list_member_stacks(state: State) -> list[str]:
@@ -44,7 +49,9 @@ def list_movable_tasks(state: State, stack: str) -> list[Task]:
     members = list_members(state, stack)
     nodes = [other for other in list_suitable_nodes(state, members) if other.id == node_id]
     has_room = next(iter_nodes_with_capacity(state, members, nodes), None) is not None
-    return [task for task in tasks if has_room and _may_follow(state, task)]
+    movable = [task for task in tasks if has_room and _may_follow(state, task)]
+    services = map(state.services.require, dict.fromkeys(task.service_id for task in movable))
+    return [task for service in services for task in _limit_to_budget(state, service, movable)]
 
 
 def check_split_stacks(view: View) -> Iterator[Finding]:
@@ -80,3 +87,20 @@ def _may_follow(state: State, task: Task) -> bool:
     slot = get_task_consumer(state, task)
     is_pinned = slot is not None and find_pin(state, slot).node_id
     return not is_pinned and bool(list_followed_members(state, task))
+
+
+def _limit_to_budget(state: State, service: Service, movable: list[Task]) -> list[Task]:
+    """Return a service's tasks that `skep.max-unavailable` lets stop. A budget of 0 counts as 1."""
+    tasks = [task for task in movable if task.service_id == service.id]
+    if (budget := get_budget(service.spec)) is None:
+        return tasks
+    available = {
+        task.id: task.slot
+        for task in state.tasks.by(service=service.id)
+        if task.slot and task.one_off is None and task.desired_state is TaskState.RUNNING
+        if is_healthy(task) and is_up(state.nodes.get(task.node_id))
+    }
+    unavailable_count = max(get_replicas(service.spec) - len({*available.values()}), 0)
+    stop_count = max(max(budget, 1) - unavailable_count, 0)
+    serving = [task for task in tasks if task.id in available]
+    return [*(task for task in tasks if task.id not in available), *serving[:stop_count]]

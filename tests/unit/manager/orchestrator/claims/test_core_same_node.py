@@ -116,6 +116,23 @@ def test_move_takes_all_volumes_and_the_other_services_follow(shop):
     assert [*check_split_stacks(shop.view)] == []
 
 
+@pytest.mark.parametrize(("budget", "min_running"), [("0", 3), ("50%", 2)])
+def test_tasks_follow_their_stack_within_the_budget(shop, budget, min_running):
+    web = member("web", count=4, image="slow", labels={"skep.max-unavailable": budget})
+    shop.launch(web, member("db", PG))
+    for agent in shop.agents.values():
+        agent.start_times_s["slow"] = 7
+
+    shop.move("pg")
+    counts = []
+    for _ in range(90):
+        shop.wait(1)
+        tasks = shop.view.tasks.by(service=shop.get("web").id)
+        counts.append(sum(task.status.State is TaskState.RUNNING for task in tasks))
+
+    assert (min(counts), list_nodes(shop)) == (min_running, [shop.new] * 5)
+
+
 def test_move_is_refused_if_another_service_cannot_follow(shop):
     shop.launch(member("db", PG), member("proxy", on="==host-w1"))
 
