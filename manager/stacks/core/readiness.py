@@ -9,6 +9,7 @@ from manager.dispatcher.core.port_moves import find_former_ports
 from manager.orchestrator.core.crash_loops import summarize_error
 from manager.orchestrator.core.dirty import is_dirty
 from manager.orchestrator.core.draft import get_slot_key
+from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -22,7 +23,7 @@ from skep.api.readiness import describe_fault, list_client_ports
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.readiness import PortReport, PortState
 from skep.api.types.stacks import DeployState
-from skep.api.types.tasks import TaskState
+from skep.api.types.tasks import TaskState, TaskStatus
 from skep.api.wire_version import supported_version
 from skep.process.times import MINUTE_NS
 
@@ -112,6 +113,8 @@ def describe_unproven(view: View, service: Service) -> str:
             continue
         if supported_version(node.description) < _REPORTING_WIRE_VERSION:
             return f"{get_node_name(view, node.id)} is too old to check its ports"
+        if view.schema < FIELDS[TaskStatus]["Readiness"]:
+            return "its ports are not checked until all managers are upgraded"
         return "its node has not seen it answer"
     return ""
 
