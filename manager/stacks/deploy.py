@@ -21,7 +21,11 @@ from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_rejection
 from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.digests import compute_keyed_digest
-from manager.stacks.core.first_starts import forget_interruptions
+from manager.stacks.core.first_starts import (
+    forget_interruptions,
+    list_hazard_task_ids,
+    list_interrupted_task_ids,
+)
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
@@ -204,6 +208,8 @@ async def deploy_stack(
     stack = request.Spec.Name
     request = await _prepare_request(env, request)
     images = await check_request_images(env, request)
+    # The response has the plan's hazards, which may lack a later interruption.
+    interrupted_ids = list_interrupted_task_ids(env.store.view())
     plan = await _plan(env, request, images)
 
     def change(tx: Transaction) -> StackDeployResponse:
@@ -219,6 +225,7 @@ async def deploy_stack(
             images.record(changeset)
             warn_of_unfetched_mounts(changeset)
             add_deploy_hazards(changeset, request, baseline, backups, env.rights)
+            shown_ids = interrupted_ids & list_hazard_task_ids(tx, stack)
             phases = divide_into_steps(changeset, applied_request, baseline)
         plan_id = _compute_plan_id(changeset, request)
         if request.PlanID not in ("", plan_id):
@@ -226,7 +233,7 @@ async def deploy_stack(
                 f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
             )
         require_acceptance(changeset, plan.Hazards, request.Accept)
-        forget_interruptions(tx, stack, plan.Hazards)
+        forget_interruptions(tx, shown_ids)
         response = commit_changes(
             changeset, baseline, _summarize(changeset.changes), request.Deadline
         )

@@ -57,6 +57,20 @@ def list_interruptions(state: State, revision: StackRevision) -> list[str]:
 
 def iter_first_start_hazards(state: State, stack: str) -> Iterator[Hazard]:
     """Yield a hazard for each half-initialized database that a stack mounts."""
+    return (_build_hazard(start, stack) for start in _iter_mounted_interruptions(state, stack))
+
+
+def list_interrupted_task_ids(state: State) -> set[str]:
+    """Return the ids of the tasks whose first start was interrupted."""
+    return {start.task_id for _, start, task in iter_unfinished(state) if task is None}
+
+
+def list_hazard_task_ids(state: State, stack: str) -> set[str]:
+    """Return the ids of the tasks that have caused a stack's hazards."""
+    return {start.task_id for start in _iter_mounted_interruptions(state, stack)}
+
+
+def _iter_mounted_interruptions(state: State, stack: str) -> Iterator[FirstStart]:
     for claim, start, task in iter_unfinished(state):
         if (
             task is None
@@ -67,14 +81,13 @@ def iter_first_start_hazards(state: State, stack: str) -> Iterator[Hazard]:
                 for mount in list_data_mounts(service.spec, claim.slot or 1)
             )
         ):
-            yield _build_hazard(start, stack)
+            yield start
 
 
-def forget_interruptions(tx: Transaction, stack: str, shown: Collection[Hazard]) -> None:
+def forget_interruptions(tx: Transaction, task_ids: Collection[str]) -> None:
     """Clear the interrupted first starts whose hazards a deploy has passed."""
-    messages = {hazard.Message for hazard in shown}
-    for claim, start, task in [*iter_unfinished(tx)]:
-        if task is None and claim.owner == stack and describe_interruption(start) in messages:
+    for claim, start, _ in [*iter_unfinished(tx)]:
+        if start.task_id in task_ids:
             tx.claims.update(replace(claim, first_start=None))
 
 

@@ -93,3 +93,12 @@ def test_database_without_init_scripts_raises_no_hazard(shop):
     shop.roll_back()
 
     assert shop.plan(build_stack("redis:7")).Hazards == []
+
+
+def test_deploy_without_the_volume_keeps_its_interruption(shop):
+    start_database(shop, 3600)
+    shop.roll_back()
+
+    assert shop.deploy(stack(app("web"))) is DeployState.DEPLOYED
+
+    assert any(WARNING in hazard.Message for hazard in shop.plan(build_stack()).Hazards)
