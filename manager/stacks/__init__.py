@@ -18,6 +18,8 @@
     core/restores.py        wait for the restore of a lost volume that a new service loads
     transitions.py          start a revision; carry out the state machine's decisions
     loop.py                 run the state machine (core/machine.py) on the leader
+    core/progress.py        assess a deploy's services: by their tasks (core/task_progress.py),
+                            their listeners (core/loopback.py) and their rollouts
     core/watch.py           judge a release in the minutes after its deploy; watcher.py runs this,
                             and watch.py rolls the release back
     core/hotfix.py          let a new deploy supersede the one in progress

@@ -24,7 +24,7 @@ from manager.services.update import check_replacement, manual_rollback_status, s
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.exited_servers import has_exited_server
 from manager.stacks.core.members import with_network_names
-from manager.stacks.core.progress import has_stalled
+from manager.stacks.core.task_progress import has_stalled
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState

@@ -12,8 +12,9 @@ from manager.services.core.spec_diff import diff_revisions
 from manager.services.queries import compute_service_status
 from manager.stacks.core.exited_servers import list_completed_tasks
 from manager.stacks.core.machine import advance
-from manager.stacks.core.progress import ServiceProgress, assess_deploy
+from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.readiness import describe_unproven
+from manager.stacks.core.service_progress import ServiceProgress
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod

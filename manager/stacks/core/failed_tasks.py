@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import get_container_id
 from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
-from manager.stacks.core.progress import ServiceProgress, get_error, list_failures
+from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.core.task_errors import get_error, list_failures
 from manager.stacks.core.watch import TrafficProblems
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View

@@ -30,7 +30,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.reporting.object_events import ObjectEvent
-from manager.stacks.core.progress import ServiceProgress
+from manager.stacks.core.service_progress import ServiceProgress
 from manager.state.core.apply import StoreEvent
 from manager.state.objects.stack import DeployStep, StackRevision
 from skep.api.types.stacks import DeployState, ServiceState

@@ -1,0 +1,24 @@
+"""The progress of one service in a deploy."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from skep.api.types.stacks import ServiceState
+
+
+class ServiceProgress(Struct, frozen=True):
+    """The state of one service in a deploy.
+
+    progress_ns:  when the service last came closer to being ready.
+    wake_ns:      when its state may change without any change in the store; 0 for never.
+    errors:       the newest errors of its tasks.
+    """
+
+    id: str
+    name: str
+    state: ServiceState
+    message: str = ""
+    progress_ns: int = 0
+    wake_ns: int = 0
+    errors: tuple[str, ...] = ()
