@@ -72,8 +72,9 @@ def build_wait_labels(state: State, consumer: VolumeConsumer, task: Task) -> dic
         return {}
     limit_ns = START_PERIOD_NS
     if not revision.defaults.includes(FULL_FIRST_START_WAITS):
-        for update in filter(None, (revision, active_rollout(state, task.service_id))):
-            limit_ns = min(limit_ns, update.deadline_ns // 2 or limit_ns)
+        rollout = active_rollout(state, task.service_id)
+        for deadline_ns in (revision.deadline_ns, rollout.deadline_ns if rollout else 0):
+            limit_ns = min(limit_ns, deadline_ns // 2 or limit_ns)
     return {WAIT_LIMIT_LABEL: f"{limit_ns // SECOND_NS}s"}
 
 
