@@ -59,7 +59,8 @@ def create_marked_objects(deployer, directory):
     build = ("build", f"--build-arg=KEY={MARKER}-argument", "--provenance=mode=max", str(directory))
     docker(*build, "--tag=shop-marked")
     for kind in ("secret", "config"):
-        docker(kind, "create", stack, f"--label={_CREDENTIAL}", "shop_marked", "-", stdin=MARKER)
+        content = f"{MARKER}-{kind}"  # a node would mask the bare marker in every other value
+        docker(kind, "create", stack, f"--label={_CREDENTIAL}", "shop_marked", "-", stdin=content)
     expiry = "--label=skep.expires=2001-01-01T00:00:00Z"
     docker("secret", "create", stack, expiry, SECRET_NAME, "-", stdin=MARKER)
     docker("network", "create", "--driver=overlay", f"--label={_CREDENTIAL}", "shop_marked")
