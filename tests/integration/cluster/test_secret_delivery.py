@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import secrets
 import subprocess
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -90,8 +91,8 @@ def test_variable_of_the_manual_reaches_a_service_and_a_stack(swarm: Cluster) ->
 
 
 def test_lines_of_a_secret_are_variables_and_no_plan_prints_a_value(swarm: Cluster) -> None:
-    manager, home, value = swarm[0], shell.home(swarm[0]), f"planted-{secrets.token_hex(8)}"
-    quick = """environment: {OWN: own, PLAIN: "${PLAIN}"}
+    manager, home, value = swarm[0], shell.home(swarm[0]), f"planted-{uuid.uuid4()}"
+    quick = """environment: {OWN: own, PLAIN: "${PLAIN}", VERSION: "${V}"}
     stop_signal: KILL
     deploy: {update_config: {monitor: 1ms}, rollback_config: {monitor: 1ms}}
     env_file:"""
@@ -102,7 +103,7 @@ def test_lines_of_a_secret_are_variables_and_no_plan_prints_a_value(swarm: Clust
     }
     (home / "command.yaml").write_text(example("secrets.md", "command-stack", command))
     (home / "production.env").write_text(f"\ufeffexport A='{value}\r\n1'\r\nOWN=lost\r\n")
-    deploy = f"echo PLAIN={value}-$V > .env; skep stack deploy --resolve-image never env -c"
+    deploy = f"echo PLAIN={value}-$V > .env; V=$V skep stack deploy --resolve-image never env -c"
 
     def read_variables() -> str:
         wait_for_tasks(manager, "env_app", 1)
@@ -117,7 +118,8 @@ def test_lines_of_a_secret_are_variables_and_no_plan_prints_a_value(swarm: Clust
     assert read_variables() == "V-2 own V-2\n1\n"
 
     output += shell.run(manager, "skep stack rollback env --dry-run; skep stack rollback env")
-    assert read_variables() == "V-2 own V-1\n1\n"
+    assert read_variables() == "V-2 own V-2\n1\n"  # a random value counts as a credential
+    assert run_in_task(manager, "env_app", "sh", "-c", "echo $VERSION") == "1\n"
 
     output += shell.run(manager, f"echo {value} | skep secret rotate env_settings -", exit_code=1)
     assert value not in output
