@@ -71,10 +71,11 @@ def _read_events(api: ApiClient, args: argparse.Namespace) -> Iterator[ClusterEv
         except SkepError as error:
             if not cursor:
                 raise
+            now_s = time.monotonic()
             if deadline_s is None:
-                deadline_s = time.monotonic() + args.reconnect_timeout
+                deadline_s = now_s + args.reconnect_timeout
                 print_warning(f"{error.message}; reconnecting")
-            if not is_transient(error) or time.monotonic() >= deadline_s:
+            if not is_transient(error) or now_s >= deadline_s:
                 raise SkepError(f"{error.message}; resume with --cursor {cursor}") from error
         time.sleep(_RECONNECT_DELAY_S)
 
