@@ -161,6 +161,7 @@ nav:
       - Data:
           - reference/volumes.md
           - reference/stateful.md
+          - reference/replication.md
           - reference/cluster-volumes.md
           - reference/backups.md
           - reference/backup-recipes.md

@@ -8,7 +8,12 @@ from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.core.assign import AssignmentChange, NodeAssignments, must_notify_node
 from manager.dispatcher.core.driver_values import DriverValues
 from manager.dispatcher.core.node_queue import NodeQueue, is_urgent
-from manager.dispatcher.core.statuses import apply_report, check_report, limit_readiness
+from manager.dispatcher.core.statuses import (
+    apply_report,
+    check_report,
+    limit_readiness,
+    limit_replication,
+)
 from manager.loops.controller import run_controller
 from manager.orchestrator.claims.core.binding import record_status
 from manager.orchestrator.core.completion import reclassify_completion
@@ -172,7 +177,7 @@ def _build_status_change(
             status = reclassify_completion(
                 task, report, node, connected_ns=connected_ns, now_ns=tx.now_ns
             )
-            status = limit_readiness(status, tx.schema)
+            status = limit_replication(limit_readiness(status, tx.schema), tx.schema)
             if (updated := apply_report(task, node_id, status, tx.now_ns)) is not task:
                 tasks.update(updated)
                 record_status(tx, task, updated)

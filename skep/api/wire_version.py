@@ -25,19 +25,19 @@ from skep.api.types.tasks import TaskStatus
 
 VERSION: Final = 4
 TASK_VERSION: Final = 3
-"""The newest version that a task can need. Version 4 adds only to the steps for volumes."""
+"""The newest version that a task can need, unless it is a member of a replication group."""
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},
     AssignedTask: {"ReloadNumber": 2, "Owner": 1, "Confinement": 1},
     ClusterNetwork: {"Owner": 1},
-    TaskStatus: {"Reload": 2, "UnnamedVolumes": 1, "Readiness": 1},
+    TaskStatus: {"Reload": 2, "UnnamedVolumes": 1, "Readiness": 1, "Replication": 1},
 }
 """The fields added after version 1, by Struct, with the oldest version that may receive them.
 
 Access control fields have version 1, since older nodes enforce no policy and safely ignore them.
 A node reports `UnnamedVolumes` only if a manager has asked for them. Older managers ignore
-`Readiness`.
+`Readiness` and `Replication`.
 """
 
 _PLUGIN_TYPE: Final = "Skep"

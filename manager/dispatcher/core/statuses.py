@@ -98,6 +98,12 @@ def limit_readiness(status: TaskStatus, schema: int) -> TaskStatus:
     return replace(status, Readiness=report)
 
 
+def limit_replication(status: TaskStatus, schema: int) -> TaskStatus:
+    """Drop a member's role while some manager could not store it."""
+    is_storable = status.Replication is None or schema >= FIELDS[TaskStatus]["Replication"]
+    return status if is_storable else replace(status, Replication=None)
+
+
 def _filter_anonymous_volumes(task: Task, volumes: list[str]) -> list[str] | None:
     """Keep only the anonymous volumes of the task's slot, so that a node cannot claim others."""
     if KEEPS_ANONYMOUS_LABEL not in task.service_labels:

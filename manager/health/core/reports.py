@@ -42,12 +42,14 @@ class HealthReports:
 
     latest:     the reports by node id. Healthy nodes and release 0.3.0 nodes have no entry.
     evidence:   by node id, when the report was last confirmed in the node's current session.
+    lags:       by node id and task id, the lag of each standby in the last heartbeat, in bytes.
     listeners:  callbacks that receive a node's id after its report has changed.
     """
 
     def __init__(self) -> None:
         self.latest: dict[str, HealthReport] = {}
         self.evidence: dict[str, Evidence] = {}
+        self.lags: dict[str, dict[str, int]] = {}
         self.listeners: list[Callable[[str], None]] = []
         self._paths_to: dict[str, dict[str, BrokenPath]] = {}
 
@@ -75,8 +77,13 @@ class HealthReports:
     def drop(self, node_id: str) -> None:
         """Forget the report of a node whose session has ended."""
         self.evidence.pop(node_id, None)
+        self.lags.pop(node_id, None)
         if node_id in self.latest:
             self.put(node_id, _HEALTHY)
+
+    def get_lag_bytes(self, node_id: str, task_id: str) -> int | None:
+        """Return how far a standby trails its primary; None if that is unknown."""
+        return self.lags.get(node_id, {}).get(task_id)
 
     def get_paths_to(self, node_id: str) -> Mapping[str, BrokenPath]:
         """Return the broken paths that lead to a node, by the id of the reporting node."""

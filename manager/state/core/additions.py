@@ -124,7 +124,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AccessScope: {"ID": 5, "InheritedStacks": 5},
     Claim: {"source": 4, "reserved": 4, "restores": 5, "first_start": 5},
     Revision: {"stack_revision": 5},
-    TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5},
+    TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5, "Replication": 5},
 }
 """The schema version that added each field, by Struct (stored objects and nested Structs)."""
 

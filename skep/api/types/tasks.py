@@ -18,6 +18,7 @@ from skep.api.types.objects import (
     empty_labels,
 )
 from skep.api.types.readiness import ReadinessReport
+from skep.api.types.replication import ReplicationStatus
 from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.process.times import ZERO_TIME
 
@@ -217,6 +218,8 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     """The names of the container's anonymous volumes, if they carry over to the next task."""
     Readiness: ReadinessReport | None = None
     """The node's report on the task's ports. Only managers see it: the API omits it."""
+    Replication: ReplicationStatus | None = None
+    """The role of a running member of a replication group; a Skep extension."""
 
 
 class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

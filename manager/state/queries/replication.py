@@ -1,0 +1,86 @@
+"""List the members of a replication group, with the roles that their nodes have reported."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.queries.node_status import has_session
+from manager.state.queries.targets import is_live_task, is_target
+from skep.api.labels.replication import has_role_probe
+from skep.api.types.replication import MemberRole, ReplicationStatus
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
+
+_UNKNOWN = ReplicationStatus()
+
+
+class GroupMember(Struct, frozen=True, kw_only=True):
+    """One slot of a replication group.
+
+    task:       the slot's running task, or else its newest task.
+    is_up:      the task runs, is healthy and is not told to stop, and its node has a session.
+    is_synced:  the member is up, and is a standby that could take over without loss.
+    """
+
+    slot: int
+    task: Task
+    role: MemberRole
+    is_up: bool
+    is_synced: bool
+
+    @property
+    def is_primary(self) -> bool:
+        """Whether the member's role probe passes."""
+        return self.role is MemberRole.PRIMARY
+
+
+def is_replication_group(spec: ServiceSpec) -> bool:
+    """Return whether a service has a role probe."""
+    return has_role_probe(spec.Labels) and spec.Mode.Replicated is not None
+
+
+def get_replication_status(task: Task, node: Node | None) -> ReplicationStatus:
+    """Return a task's role. It is unknown unless the task runs, and its node has a session."""
+    if task.status.State is not TaskState.RUNNING or node is None or not has_session(node):
+        return _UNKNOWN
+    return task.status.Replication or _UNKNOWN
+
+
+def describe_member(task: Task, node: Node | None) -> GroupMember:
+    """Return the state of the member that a task runs."""
+    status = get_replication_status(task, node)
+    is_up = is_target(task) and node is not None and has_session(node)
+    is_synced = is_up and status.Role is MemberRole.STANDBY and status.IsSynced
+    return GroupMember(
+        slot=task.slot, task=task, role=status.Role, is_up=is_up, is_synced=is_synced
+    )
+
+
+def list_members(state: View | Transaction, service: Service) -> list[GroupMember]:
+    """Return a group's members in slot order. A slot that has no task yet is missing."""
+    members = [
+        describe_member(task, state.nodes.get(task.node_id))
+        for task in state.tasks.by(service=service.id)
+        if task.slot and (task.desired_state is not TaskState.REMOVE or is_live_task(task))
+    ]
+    return [*{member.slot: member for member in sorted(members, key=_rank)}.values()]
+
+
+def _rank(member: GroupMember) -> tuple[int, bool, bool, int, str]:
+    task = member.task
+    is_running = member.is_up or member.role is not MemberRole.UNKNOWN
+    is_wanted = task.desired_state <= TaskState.RUNNING
+    return member.slot, is_running, is_wanted, task.meta.created_ns, task.id
+
+
+def find_primary(members: Iterable[GroupMember]) -> GroupMember | None:
+    """Return the primary; None if no member claims the role, or if several do."""
+    primaries = [member for member in members if member.is_primary]
+    return primaries[0] if len(primaries) == 1 else None
