@@ -3,6 +3,7 @@
     deploy.py               plan and start a deploy; rollback.py does the same for rollbacks
     forecast.py             simulate task scheduling, and predict downtime
     claims.py               pin volumes to nodes, and report risks to their data
+    groups.py               refuse a replication group without nodes, or its end on stale data
     hazards.py              stop at a harmful change (core/hazards) until the request accepts it
     renames.py              hand the addresses of a renamed service to its successor
     hidden_files.py         report volumes that hide built files; image_volumes.py renews them

@@ -33,6 +33,7 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.core.exited_servers import has_exited_server, list_completed_tasks
 from manager.stacks.core.restores import find_awaited_dump, list_awaited_dumps
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
+from manager.stacks.groups import explain_group_refusal
 from manager.stacks.writers import check_writers
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import node_volume_id
@@ -91,6 +92,9 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
         name = service.spec.Name
         if (dump := find_awaited_dump(tx, dumps, service)) is not None:
             changeset.warnings.append(f"service {name}: {dump.reason}")
+            forecasts[name] = replace(forecasts[name], Unplaced={})
+        elif refusal := explain_group_refusal(changeset, service):
+            changeset.errors.append(f"service {name}: {refusal}")
             forecasts[name] = replace(forecasts[name], Unplaced={})
     for name, forecast in forecasts.items():
         for reason, count in forecast.Unplaced.items():

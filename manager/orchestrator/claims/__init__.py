@@ -9,6 +9,7 @@
     core/writers.py      declares the guards of a task's data, and foresees the node's refusal
     core/findings.py     reports second writers that already run
     core/first_starts.py records whether a new database has completed its initialization
+    core/groups.py       keeps a replication group's members apart, and guards the group's end
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
     core/same_node.py    finds the one node of a stack's services with `skep.same-node`
@@ -25,7 +26,7 @@ Invariants:
   store records the node before any data is written there. Volumes declared by an image are claimed
   when the node reports the container.
 - A claim outlives its tasks, its service and its node. Once it has volumes, only a user can
-  release it.
+  release it, or the end of its replication group.
 - The node refuses a task whose claimed volume is missing (agent/tasks/claimed_volumes.py).
 - The node admits only the permitted writers of a task's data, by the task's labels
   (engine/containers/exclusive_mounts.py).

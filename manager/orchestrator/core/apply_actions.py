@@ -10,7 +10,7 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from manager.allocator.core.tasks import allocate_task
-from manager.orchestrator.claims.core.binding import adopt_slot
+from manager.orchestrator.claims.core.binding import adopt_slot, record_start
 from manager.orchestrator.core.actions import (
     Action,
     CreateTask,
@@ -70,7 +70,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
         case SetDesiredState(task_id, state):
             task = tx.tasks.get(task_id)
             if task is not None and task.desired_state < state:
-                tx.tasks.update(replace(task, desired_state=state))
+                record_start(tx, tx.tasks.update(replace(task, desired_state=state)))
         case ReloadTask():
             _reload_task(tx, action)
         case RejectTask(task_id, reason):

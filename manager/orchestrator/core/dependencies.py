@@ -24,6 +24,7 @@ from manager.state.core.secret_references import clear_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.replication import find_primary, is_replication_group, list_members
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from skep.api.labels.autoscale import is_scaled_automatically
@@ -179,16 +180,24 @@ def meets_condition(
         case Condition.STARTED:
             return any(task.running_ns or has_completed(task) for task in tasks)
         case Condition.HEALTHY:
-            # A setup task may be healthy only briefly before it exits, so count completed tasks.
-            done = [t for t in tasks if has_completed(t) and t.spec == service.spec.TaskTemplate]
-            healthy = sum(map(is_target, tasks)) + len({task.slot_name for task in done})
-            return healthy >= max(_count_desired_tasks(service, tasks), 1)
+            return _is_healthy(view, service, tasks)
         case Condition.COMPLETE:
             run_tasks = [
                 t for t in tasks if service.job and t.job_iteration == service.job.iteration
             ]
             completed = sum(task.status.State is TaskState.COMPLETE for task in run_tasks)
             return completed >= max(_count_desired_tasks(service, run_tasks), 1)
+
+
+def _is_healthy(view: View | Transaction, service: Service, tasks: list[Task]) -> bool:
+    if is_replication_group(service.spec):
+        # Clients need only the primary, and must not wait for a member on a lost node.
+        primary = find_primary(list_members(view, service))
+        return primary is not None and primary.is_up
+    # A setup task may be healthy only briefly before it exits, so count completed tasks.
+    done = [t for t in tasks if has_completed(t) and t.spec == service.spec.TaskTemplate]
+    healthy = sum(map(is_target, tasks)) + len({task.slot_name for task in done})
+    return healthy >= max(_count_desired_tasks(service, tasks), 1)
 
 
 def is_skipped(service: Service) -> bool:

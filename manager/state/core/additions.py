@@ -122,7 +122,14 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5},
     AccessSettings: {"former_scopes": 5, "handovers": 5},
     AccessScope: {"ID": 5, "InheritedStacks": 5},
-    Claim: {"source": 4, "reserved": 4, "restores": 5, "first_start": 5},
+    Claim: {
+        "source": 4,
+        "reserved": 4,
+        "restores": 5,
+        "first_start": 5,
+        "last_role": 5,
+        "generation": 5,
+    },
     Revision: {"stack_revision": 5},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5, "Replication": 5},
 }

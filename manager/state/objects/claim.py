@@ -9,6 +9,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.restore import RestorePoint
+from skep.api.types.replication import MemberRole
 
 
 def claim_id(service_name: str, slot: int) -> str:
@@ -46,6 +47,8 @@ class Claim(StoredObject, frozen=True, kw_only=True):
                is anonymous.
     reserved:  the volumes of an assigned task that no container has mounted yet.
     restores:  the last restore of each volume, which a recovery must not undo.
+    last_role:   the slot's role when its replication group last had a primary; None if no member.
+    generation:  the time at which a replication group last ended on `source`; 0 if none has.
 
     A claim with a source but no node is a tombstone: it records that the claim was released, so
     that older copies of the data are not adopted again.
@@ -61,6 +64,8 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     reserved: list[str] = field(default_factory=list)
     restores: dict[str, RestorePoint] = field(default_factory=dict)
     first_start: FirstStart | None = None
+    last_role: MemberRole | None = None
+    generation: int = 0
 
     @property
     def sources(self) -> list[str]:

@@ -28,6 +28,11 @@ SINGLE_LABEL: Final = "internal.skep.single-task-mounts"
 PRIVATE_LABEL: Final = "internal.skep.private-mounts"
 """A label of a task and its container: the mount sources that no other stack may write to."""
 
+GENERATION_LABEL: Final = "internal.skep.group-generation"
+"""A label of a member's task, whose value the container gets as `GENERATION_VARIABLE`."""
+
+GENERATION_VARIABLE: Final = "SKEP_GROUP_GENERATION"
+
 WARNING_HEADER: Final = "Skep-Warning"
 """The response header for warnings about moving or releasing a claim, as percent-encoded lines."""
 

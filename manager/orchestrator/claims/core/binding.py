@@ -45,6 +45,16 @@ from manager.orchestrator.claims.core.first_starts import (
     expect_first_start,
     record_first_start,
 )
+from manager.orchestrator.claims.core.groups import (
+    explain_stale_data,
+    get_generation,
+    list_ending_claims,
+    list_free_nodes,
+    list_homes,
+    needs_own_node,
+    record_member,
+    record_primary,
+)
 from manager.orchestrator.claims.core.labels import (
     is_bound_task,
     is_stateful_task,
@@ -66,14 +76,17 @@ from manager.state.objects.claim import Claim, claim_id, source_claim_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import list_mounts
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import find_hold
 from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.errors import SkepError
+from skep.api.labels.replication import has_role_probe
 from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
+    GENERATION_LABEL,
     KEEPS_ANONYMOUS_LABEL,
     format_claim_names,
 )
@@ -134,27 +147,80 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
     labels = {}
     if has_claims or is_stateful_task(task):
         pin = find_pin(tx, consumer)
-        if pin.node_id not in ("", task.node_id) or find_hold(tx, pin.claims):
+        is_stale = task.one_off is None and explain_stale_data(tx, consumer)
+        if pin.node_id not in ("", task.node_id) or find_hold(tx, pin.claims) or is_stale:
             return None
         is_decided = members or pin.node_id
         pinned_id = task.node_id if is_decided else _choose_initial_node(tx, consumer, task.node_id)
-        _reserve(tx, consumer, replace(task, node_id=pinned_id))
+        if pinned_id:
+            _reserve(tx, consumer, replace(task, node_id=pinned_id))
         if pinned_id != task.node_id:
             return None
         # An earlier decision of the same batch may have assigned another writer.
         if find_pin(tx, consumer).node_id and find_task_conflict(tx, task, consumer, pinned_id):
             return None
-        labels = _build_claim_labels(tx, consumer) | build_guard_labels(tx, task, consumer)
-        labels |= expect_first_start(tx, consumer, task)
+        labels = _hand_over_data(tx, consumer, task)
     if _keeps_anonymous_volumes(tx, consumer):
         labels[KEEPS_ANONYMOUS_LABEL] = ""
     labels |= build_wait_labels(tx, consumer, task)
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
 
 
+def _hand_over_data(tx: Transaction, consumer: VolumeConsumer, task: Task) -> dict[str, str]:
+    """Record that a task gets its slot's data, and return the task's labels."""
+    record_start(tx, task)
+    labels = _build_claim_labels(tx, consumer) | build_guard_labels(tx, task, consumer)
+    claim = find_slot_claim(tx, task) if has_role_probe(task.service_labels) else None
+    if claim is None or tx.schema < FIELDS[Claim]["last_role"]:
+        return labels | expect_first_start(tx, consumer, task)
+    # No first start is expected: a member's new volume may be filled from another member.
+    record_member(tx, claim)
+    generation = get_generation(tx, consumer)
+    return labels | ({GENERATION_LABEL: str(generation)} if generation else {})
+
+
+def record_start(tx: Transaction, task: Task) -> None:
+    """End a replication group once its successor has a node and may start.
+
+    A successor that only waits at READY ends nothing, since its update can still be undone.
+    """
+    may_start = task.node_id and task.desired_state is TaskState.RUNNING and task.one_off is None
+    consumer = get_task_consumer(tx, task) if may_start and list_mounts(task.spec) else None
+    if consumer is not None and (claims := list_ending_claims(tx, consumer)):
+        _end_group(tx, consumer, claims)
+
+
+def _end_group(tx: Transaction, successor: VolumeConsumer, claims: Sequence[Claim]) -> None:
+    """Release the volumes of a group's members, except those that the successor mounts."""
+    kept = {mount.source for mount in successor.mounts}
+    earlier = (tx.claims.get(source_claim_id(c.realm, name)) for c in claims for name in c.sources)
+    # A time still grows after the cluster's state was restored from an older backup.
+    generation = max([tx.now_ns, *(claim.generation + 1 for claim in earlier if claim)])
+    for claim in claims:
+        tx.claims.remove(claim.id)
+        for source in claim.sources:
+            own = Claim(id=source_claim_id(claim.realm, source), owner=claim.owner, source=source)
+            if source in kept:
+                own = _extract_source_claim(tx, successor, claim, source)
+            store_claim(tx, replace(own, generation=generation))
+
+
+def _extract_source_claim(
+    tx: Transaction, consumer: VolumeConsumer, slot_claim: Claim, source: str
+) -> Claim:
+    """Return the claim that keeps one volume of a slot's claim on its node."""
+    claim = tx.claims.get(source_claim_id(consumer.realm, source))
+    if claim is None or not claim.node_id:
+        is_bound = source in slot_claim.volumes
+        claim = build_claim(tx, consumer, source, slot_claim.node_id, is_bound=is_bound)
+    point = slot_claim.restores.get(source)
+    return replace(claim, restores={source: point}) if point else claim
+
+
 def record_status(tx: Transaction, old: Task, task: Task) -> None:
     """Handle a status report: bind the task's volumes, or drop an unused reservation."""
     record_first_start(tx, old, task)
+    record_primary(tx, old, task)
     if has_container(old):
         return
     if (claim := find_slot_claim(tx, task)) is not None and claim.node_id == task.node_id:
@@ -194,10 +260,15 @@ def store_claim(tx: Transaction, claim: Claim) -> Claim:
     """Store a new claim, overwriting the tombstone of a released claim with the same id."""
     if (released := tx.claims.get(claim.id)) is None:
         return tx.claims.create(claim)
-    return tx.claims.update(replace(claim, meta=released.meta))
+    generation = max(claim.generation, released.generation)
+    return tx.claims.update(replace(claim, meta=released.meta, generation=generation))
 
 
 def _choose_initial_node(tx: Transaction, consumer: VolumeConsumer, proposed_id: str) -> str:
+    """Return the node for a slot's new data; "" if a group has no free node for the member."""
+    if needs_own_node(consumer.spec) and proposed_id in list_homes(tx, consumer):
+        free_ids = sorted(node.id for node in list_free_nodes(tx, consumer))
+        return min(free_ids, key=lambda node_id: tx.tasks.count(node=node_id), default="")
     group = list_colocation_group(tx, consumer)
     needs_pinning = any(needs_claim(tx, consumer, mount) for mount in group[0].mounts)
     preferred_ids = _list_dependency_node_ids(tx, group) if needs_pinning else []

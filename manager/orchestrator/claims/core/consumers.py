@@ -309,7 +309,7 @@ def _is_pinned_by_slot_claim(state: State, consumer: VolumeConsumer, claim: Clai
     In release 0.3.0, replicas, and services with different constraints, could each use a separate
     copy of such a volume. That behaviour is preserved in stacks without automatic claims.
     """
-    if consumer.has_auto_claims:
+    if consumer.has_auto_claims or (claim.last_role and not is_stateful(consumer.spec)):
         return True
     if not is_stateful(consumer.spec) or claim.service_name.lower() == consumer.name.lower():
         return False

@@ -19,16 +19,25 @@ from manager.orchestrator.claims.core.consumers import (
     may_have_claims,
     needs_claim,
 )
-from manager.orchestrator.claims.core.mounts import DataKind, DataMount, list_data_mounts
+from manager.orchestrator.claims.core.labels import is_claim_exempt, is_stateful
+from manager.orchestrator.claims.core.mounts import (
+    DataKind,
+    DataMount,
+    list_data_mounts,
+    to_data_mount,
+)
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.replication import is_replication_group
 from skep.api.databases import get_program_image, is_database, is_database_server
 from skep.api.image_mounts import get_unpinned_source
+from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import describe_data
+from skep.api.types.containers import Mount
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -46,6 +55,8 @@ def iter_hazards(
         c.id for consumer in after.values() for _, c in _list_claims(state, consumer)
     }
     for name, old in before.items():
+        if old and (new := after.get(name)) and is_group_reduced(old.spec, new.spec):
+            continue
         for slot, claim in _list_claims(state, old):
             if name in after:
                 yield from _iter_claim_hazards(state, slot, after[name], claim)
@@ -60,6 +71,28 @@ def iter_hazards(
     for name in declared:
         if (new := after[name]) is not None:
             yield from _iter_missing_volume_hazards(state, before.get(name), new)
+
+
+def is_group_reduced(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether a group becomes a single server that keeps all of the first member's data.
+
+    A volume without backups is the member's own state, which a single server does not need.
+    """
+    if not is_replication_group(old) or is_stateful(new) or is_claim_exempt(new.Labels):
+        return False
+    kept = {(m.source, m.target) for m in list_data_mounts(new, 1) if m.is_written}
+    written = [
+        (mount, data)
+        for mount in list_mounts(old.TaskTemplate)
+        if (data := to_data_mount(old, 1, mount)) and data.is_written
+    ]
+    dropped = [mount for mount, data in written if (data.source, data.target) not in kept]
+    return len(dropped) < len(written) and all(map(_is_member_state, dropped))
+
+
+def _is_member_state(mount: Mount) -> bool:
+    labels = (mount.VolumeOptions and mount.VolumeOptions.Labels) or {}
+    return labels.get(BACKUP_SCHEDULE.name) == "off"
 
 
 def iter_global_hazards(

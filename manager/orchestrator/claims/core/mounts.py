@@ -14,7 +14,13 @@ from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.labels.table.services import SHARED_FOLDERS
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target, is_system_path
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL, VolumeUse
+from skep.api.types.claims import (
+    CLAIMED_VOLUMES_LABEL,
+    GENERATION_LABEL,
+    GENERATION_VARIABLE,
+    KEEPS_ANONYMOUS_LABEL,
+    VolumeUse,
+)
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec
@@ -89,6 +95,7 @@ def rewrite_claimed_mounts(task: Task) -> TaskSpec:
     """Return a task's spec with its mounts rewritten for the node, in a form that 0.3.0 supports.
 
     Anonymous volumes get per-slot names, and a claimed bind source is not recreated if missing.
+    A member of a replication group is also told the generation of its volumes.
     """
     container, labels = task.spec.ContainerSpec, task.service_labels
     if container is None or not container.Mounts or CLAIMED_VOLUMES_LABEL not in labels:
@@ -104,6 +111,8 @@ def rewrite_claimed_mounts(task: Task) -> TaskSpec:
             return replace(mount, BindOptions=replace(mount.BindOptions, CreateMountpoint=UNSET))
         return mount
 
+    if generation := labels.get(GENERATION_LABEL):
+        container = replace(container, Env=[*container.Env, f"{GENERATION_VARIABLE}={generation}"])
     mounts = [*map(rewrite, container.Mounts)]
     return replace(task.spec, ContainerSpec=replace(container, Mounts=mounts))
 

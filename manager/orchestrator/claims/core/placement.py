@@ -23,6 +23,11 @@ from manager.orchestrator.claims.core.consumers import (
     list_task_claims,
     may_have_claims,
 )
+from manager.orchestrator.claims.core.groups import (
+    explain_stale_data,
+    list_free_nodes,
+    needs_own_node,
+)
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.orchestrator.claims.core.same_node import (
     LEAVE_HINT,
@@ -65,6 +70,8 @@ class Pin(Struct, frozen=True):
 def find_pin(state: State, consumer: VolumeConsumer) -> Pin:
     """Return the node that a slot is pinned to, by its own claims or by its group's claims."""
     claims = list_consumer_claims(state, consumer)
+    if not claims and needs_own_node(consumer.spec) and not list_free_nodes(state, consumer):
+        return Pin(NO_NODE)
     if (
         not claims
         and consumer.has_auto_claims
@@ -252,6 +259,8 @@ def describe_serving(task: Task) -> str:
 def _explain_no_node(state: State, consumer: VolumeConsumer, claims: Sequence[Claim]) -> str:
     if claims:
         return explain_split(state, claims)
+    if needs_own_node(consumer.spec):
+        return "waits for a suitable node that has no other member's data: add or activate a node"
     group = list_colocation_group(state, consumer)
     return explain_no_common_node(group, "meets all their constraints")
 
@@ -289,6 +298,8 @@ def _explain_other_writer(state: State, task: Task) -> str:
     if (former := _find_former_writer(state, task)) is not None:
         return f"waits for the task {former.slot_name} to stop, which writes to the same data"
     consumer = get_task_consumer(state, task)
+    if consumer and task.one_off is None and (reason := explain_stale_data(state, consumer)):
+        return f"waits for complete data: {reason}"
     conflict = consumer and find_task_conflict(state, task, consumer, task.node_id)
     return f"waits for {conflict.describe()}" if conflict else ""
 

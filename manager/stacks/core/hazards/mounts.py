@@ -5,11 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from manager.orchestrator.claims.core.consumers import build_consumer, list_group_claims
-from manager.orchestrator.claims.core.hazards import build_data_hazard, suggest_keeping_data
+from manager.orchestrator.claims.core.hazards import (
+    build_data_hazard,
+    is_group_reduced,
+    suggest_keeping_data,
+)
 from manager.orchestrator.claims.core.mounts import to_data_mount
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
-from manager.state.queries.mounts import get_subpath, list_mounts
+from manager.state.queries.mounts import SourceExpander, get_subpath, list_mounts
+from manager.state.queries.replication import is_replication_group
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image, is_database
 from skep.api.image_mounts import get_unpinned_source
@@ -49,8 +54,8 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
             continue
         name, successor = describe_data(mount.Source), after.get(target)
         nested = sorted(p for p in after.keys() - before.keys() if p.startswith(f"{target}/"))
-        if successor is None or successor.Source != mount.Source:
-            if has_claim and old.Name == new.Name:
+        if successor is None or not _is_same_source(old, mount, new, successor):
+            if old.Name == new.Name and (has_claim or is_group_reduced(old, new)):
                 continue
             message = f"it no longer mounts {name} at {target}"
             remedy = suggest_keeping_data(mount.Source)
@@ -68,6 +73,14 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
         yield build_data_hazard(new.Name, message, remedy).as_blocking(
             message, successor and (get_unpinned_source(successor), get_subpath(successor))
         )
+
+
+def _is_same_source(old: ServiceSpec, mount: Mount, new: ServiceSpec, successor: Mount) -> bool:
+    """Compare two mounts. Between a single server and a group, only the first slot counts."""
+    if is_replication_group(old) == is_replication_group(new):
+        return mount.Source == successor.Source
+    before = SourceExpander(old.Name, old.Labels).expand(mount.Source or "", 1)
+    return before == SourceExpander(new.Name, new.Labels).expand(successor.Source or "", 1)
 
 
 def iter_removal_hazards(
