@@ -11,11 +11,13 @@ from agent.executor.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
 from agent.health.tasks import check_disconnected_tasks
-from agent.hooks import Hooks
+from agent.hooks import HeartbeatHooks, Hooks
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.pull import PeerPuller
 from agent.overlay.sync import OverlaySync
 from agent.readiness.probes import EngineProbes
+from agent.replication.monitor import ReplicationEnv
+from agent.replication.probes import run_probe
 from agent.secrets.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.tasks import plugin_controller
 from agent.tasks.core.stray_writers import list_stray_writers
@@ -38,6 +40,7 @@ def build_hooks(worker: TaskWorker) -> Hooks:
         vital_session_loop=worker.follow_assignments,
         loops=worker.list_loops(),
         session_loops=worker.list_session_loops,
+        heartbeat=HeartbeatHooks("lag reports", fill=worker.fill_heartbeat),
         get_error=lambda: worker.error_message,
     )
 
@@ -66,6 +69,9 @@ def _create(context: NodeContext) -> Hooks:
         WorkerEnv(
             executor=executor,
             probes=EngineProbes(containers),
+            replication=ReplicationEnv(
+                partial(run_probe, containers), context.clock, engine.overlay.state.local_roles
+            ),
             files=create_task_files(containers),
             credential_files=context.get(TmpfsCredentialFiles),
             sockets=LimitedSockets(settings.current.exec_root / "sockets", context.app),

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from agent.executor.core.task_to_container import task_name
 from agent.executor.interface import RunningContainer
 from agent.readiness.monitor import ReadinessMonitor
+from agent.replication.monitor import RoleMonitor
 from agent.secrets.reloader import Reloader
 from agent.tasks.controller import NonZeroExit
 from agent.tasks.core.task_step import (
@@ -98,6 +99,7 @@ class TaskRunner:
         self.task = task
         self._readiness = readiness
         self.reloader = reloader
+        self.role_monitor: RoleMonitor | None = None
         self.status = status
         self._controller = controller
         self._now = now
@@ -175,18 +177,22 @@ class TaskRunner:
                 await self._wait()
                 return 0
             case ControllerCall.SHUT_DOWN:
+                if self.role_monitor is not None:
+                    self.role_monitor.clear()
                 return await self._controller.shut_down()
             case _:
                 raise AssertionError(call)
         return None
 
     async def _wait(self) -> None:
-        """Wait until the container exits; meanwhile, apply reloads and report on its ports."""
+        """Wait until the container exits; meanwhile, apply reloads, and watch ports and role."""
         waits: list[Awaitable[None]] = [self._controller.wait(self._report_unhealthy)]
         if self.reloader is not None:
             waits.append(self.reloader.run(self.status.Reload, self._report_reload))
         if self._readiness is not None and (container_id := self.container_id):
             waits.append(self._readiness.watch(container_id, self._report_readiness))
+        if self.role_monitor is not None and (container_id := self.container_id):
+            waits.append(self.role_monitor.watch(container_id))
         await (wait_first(*waits) if len(waits) > 1 else waits[0])
 
     async def _advance(self, step: TaskStep, exit_code: int | None) -> None:

@@ -34,6 +34,7 @@ from agent.link.link import Link
 from agent.overlay.sync import OverlaySync
 from agent.readiness.monitor import ReadinessMonitor
 from agent.readiness.probes import PortProbes
+from agent.replication.monitor import ReplicationEnv, RoleMonitor
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
@@ -47,10 +48,11 @@ from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner
 from agent.volumes.node_volumes import NodeVolumes
 from protos import calls
-from protos.skep.v1.dispatcher_pb2 import AssignmentsRequest
+from protos.skep.v1.dispatcher_pb2 import AssignmentsRequest, HeartbeatRequest
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
+from skep.api.labels.replication import has_role_probe
 from skep.api.readiness import list_client_ports
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
@@ -99,6 +101,7 @@ class WorkerEnv:
     get_compatibility_level: Callable[[], CompatibilityLevel] = lambda: NEWEST_LEVEL
     volumes: NodeVolumes | None = None
     probes: PortProbes | None = None
+    replication: ReplicationEnv | None = None
     add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
 
@@ -121,7 +124,7 @@ class TaskWorker:
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
         self._credentials = TaskCredentials(
-            env.credential_files, env.clock, env.random, self._on_credential_notice
+            env.credential_files, env.clock, env.random, self._report_again
         )
         self._file_builder = TaskFileBuilder(
             env.node, self._credentials, self._on_secrets_resolved, env.get_compatibility_level
@@ -174,6 +177,11 @@ class TaskWorker:
             and runner.task.DesiredState <= TaskState.COMPLETE
             and (container_id := runner.container_id)
         ]
+
+    def fill_heartbeat(self, request: HeartbeatRequest) -> None:
+        """Add the lags of the node's standbys to a heartbeat."""
+        if self._env.replication is not None:
+            request.lag_bytes.update(self._env.replication.lag_bytes)
 
     def list_ended_container_ids(self) -> set[str]:
         """Return the containers of ended tasks whose data has a home."""
@@ -350,10 +358,10 @@ class TaskWorker:
         runner = self._runners.get(task.ID)
         if runner is None:
             state = max(task.Status.State, TaskState.ASSIGNED)
-            runner = self._add(task, replace(task.Status, State=state))
+            runner = self._add(task, replace(task.Status, State=state, Replication=None))
         else:
             runner.update(task)
-        status = self._credentials.annotate(task.ID, runner.status)
+        status = self._annotate(task.ID, runner.status)
         if _is_manager_status_stale(status, task.Status):
             self._reporter.report(task.ID, status)
 
@@ -370,6 +378,8 @@ class TaskWorker:
             Reloader(self._reloader_env, task) if _may_reload(task) else None,
             readiness,
         )
+        if self._env.replication is not None and has_role_probe(task.ServiceLabels):
+            runner.role_monitor = RoleMonitor(self._env.replication, task, self._report_again)
         self._runners[task.ID] = runner
         return runner
 
@@ -419,7 +429,7 @@ class TaskWorker:
 
     async def _on_status(self, task: AssignedTask, status: TaskStatus) -> None:
         """Report a task's status, and store it."""
-        self._reporter.report(task.ID, self._credentials.annotate(task.ID, status))
+        self._reporter.report(task.ID, self._annotate(task.ID, status))
         self._task_changed.notify()
         if runner := self._runners.get(task.ID):
             self._sync_credentials(runner)
@@ -432,10 +442,17 @@ class TaskWorker:
         except SkepError as error:
             log.warning("task.not_kept", task_id=task.ID, error=error.message)
 
-    def _on_credential_notice(self, task_id: str) -> None:
+    def _report_again(self, task_id: str) -> None:
         runner = self._runners.get(task_id)
         if runner is not None and not is_terminal(runner.status.State):
-            self._reporter.report(task_id, self._credentials.annotate(task_id, runner.status))
+            self._reporter.report(task_id, self._annotate(task_id, runner.status))
+
+    def _annotate(self, task_id: str, status: TaskStatus) -> TaskStatus:
+        """Add the parts of a status that are never stored, since a restart outdates them."""
+        runner = self._runners.get(task_id)
+        if runner and runner.role_monitor and status.State is TaskState.RUNNING:
+            status = replace(status, Replication=runner.role_monitor.status)
+        return self._credentials.annotate(task_id, status)
 
     def _on_secrets_resolved(self, task_id: str) -> None:
         if runner := self._runners.get(task_id):
@@ -472,6 +489,7 @@ def _is_manager_status_stale(status: TaskStatus, manager_status: TaskStatus) -> 
         return True
     message_changed = (status.Err, status.Message) != (manager_status.Err, manager_status.Message)
     has_changed = message_changed or status.Readiness != manager_status.Readiness
+    has_changed |= status.Replication != manager_status.Replication
     return status.State is manager_status.State is TaskState.RUNNING and has_changed
 
 

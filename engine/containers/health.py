@@ -86,6 +86,27 @@ def list_probe_problems(env: ContainersEnv) -> list[NodeProblem]:
     return problems
 
 
+async def run_unlisted_probe(
+    env: ContainersEnv, record: ContainerRecord, probe: Probe
+) -> tuple[int, str]:
+    """Run a probe once, without events; return its exit code and its unmasked output.
+
+    Errors:  SkepError, OSError.
+    """
+
+    async def keep(output: bytes, **_options: bool) -> bytes:
+        return output
+
+    request = ExecCreateRequest(Cmd=probe.command, AttachStdout=True)
+    instance = ExecInstance(id=new_id(), container_id=record.id, request=request)
+    try:
+        spec = await prepare_process(env, record, instance, None)
+        monitored, stream = await env.monitor.exec(spec)
+        return await _wait_for_probe(env, monitored, stream, probe, keep)
+    finally:
+        await env.bundles.remove_exec(record.id, instance.id)
+
+
 def _may_probe_early(env: ContainersEnv, record: ContainerRecord) -> bool:
     """Return whether a container is a task that should take traffic as soon as it is ready.
 

@@ -25,6 +25,7 @@ from engine.overlay.core.discovery import filter_targets, targets_by_address, to
 from engine.overlay.core.esp import TunnelPath, XfrmConfig
 from engine.overlay.core.mesh import MeshTable, Port
 from engine.overlay.core.overlay import PeerTable
+from engine.overlay.core.primaries import RoleSample
 from engine.overlay.core.source_filter import SourceFilter
 from engine.overlay.core.tunnel_filter import TunnelFilter
 from engine.overlay.ports.gateway import NodeGateway
@@ -245,6 +246,8 @@ class OverlayState:
         self.deleted_ages: dict[FlowTarget, int] = {}
         # The number of `reset_zero_weight_connections` calls since a target's weight became 0.
         self.zero_weight_ages: dict[FlowTarget, int] = {}
+        # The roles of this node's members of replication groups, by task id, as the agent probes.
+        self.local_roles: dict[str, RoleSample] = {}
         # Path probe results, and a callback that probes on demand. See `engine/paths/report.py`.
         self.broken_paths: tuple[BrokenPath, ...] = ()
         self.broken_paths_changed = Notifier()

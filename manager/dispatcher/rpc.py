@@ -90,6 +90,8 @@ def record_heartbeat(term: Term, caller: Caller, request: HeartbeatRequest) -> H
     if not request.repeats_health_reports:
         now_s = term.clock.now_s()
         sessions.health.evidence[node_id] = Evidence(now_s, now_s, period_s)
+    if request.lag_bytes or node_id in sessions.health.lags:
+        sessions.health.lags[node_id] = dict(request.lag_bytes)
     sessions.connections.record(node_id, connections_from_wire(request))
     sessions.record_usage(node_id, usage_from_wire(request))
     sessions.record_traffic(node_id, partial(traffic_from_wire, request))

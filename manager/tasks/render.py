@@ -15,6 +15,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task as StoredTask
 from manager.state.queries.cluster_network import find_network, network_to_api
 from manager.state.queries.node_status import is_disconnected, is_temporarily_down, is_unreachable
+from manager.state.queries.replication import get_replication_status
 from manager.state.queries.targets import gets_traffic
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.cluster_networks import NetworkAttachment
@@ -26,6 +27,9 @@ from skep.process.times import to_api_time
 def to_api(task: StoredTask, view: View) -> Task:
     """Return a task in its API form; its networks are looked up in `view`."""
     status = get_displayed_status(task, view)
+    if status.Replication is not None:
+        role = get_replication_status(task, view.nodes.get(task.node_id))
+        status = replace(status, Replication=role)
     return Task(
         ID=task.id,
         Version=ObjectVersion(Index=task.meta.version_index),

@@ -166,20 +166,29 @@ class Manager(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., address: _Optional[str] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("session_id", "connections", "usage", "traffic", "time_ms", "repeats_health_reports")
+    __slots__ = ("session_id", "connections", "usage", "traffic", "time_ms", "repeats_health_reports", "lag_bytes")
+    class LagBytesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     TRAFFIC_FIELD_NUMBER: _ClassVar[int]
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
     REPEATS_HEALTH_REPORTS_FIELD_NUMBER: _ClassVar[int]
+    LAG_BYTES_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     connections: ConnectionCounts
     usage: UsageReport
     traffic: _containers.RepeatedScalarFieldContainer[bytes]
     time_ms: int
     repeats_health_reports: bool
-    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ..., traffic: _Optional[_Iterable[bytes]] = ..., time_ms: _Optional[int] = ..., repeats_health_reports: _Optional[bool] = ...) -> None: ...
+    lag_bytes: _containers.ScalarMap[str, int]
+    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ..., traffic: _Optional[_Iterable[bytes]] = ..., time_ms: _Optional[int] = ..., repeats_health_reports: _Optional[bool] = ..., lag_bytes: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ("period_ms", "counted_services", "usage_period_ms", "time_ms", "task_traffic_period_ms")

@@ -6,6 +6,7 @@ A feature of `agent/features.py` runs unchanged, unless it needs the engine and 
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,6 +26,7 @@ from agent.inventory.reporter import VolumeReporter
 from agent.overlay import feature as overlay
 from agent.overlay.journal import OverlayJournal
 from agent.overlay.sync import OverlaySync
+from agent.replication.monitor import ReplicationEnv
 from agent.secrets import feature as secrets
 from agent.stats import feature as stats
 from agent.tasks import feature as tasks
@@ -101,6 +103,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
     env = WorkerEnv(
         executor=machine.engine,
         probes=SimulatedProbes(machine.engine),
+        replication=ReplicationEnv(partial(machine.groups.run_probe, machine), context.clock),
         files=machine.task_files,
         credential_files=machine.credential_files,
         sockets=FakeTaskSockets(),

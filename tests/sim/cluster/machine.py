@@ -48,6 +48,7 @@ class Machine:
         self.network = HostNetwork(world.network, address)
         self.disk = Disk(self.random)
         self.storage = world.storage
+        self.groups = world.groups
         self.log_files = SimulatedLogFiles(self.disk)
         self.task_records = SimulatedTaskRecords(self.disk)
         self.engine = SimulatedEngine(world.kernel, self.disk, self._on_container_change)

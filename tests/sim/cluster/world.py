@@ -11,6 +11,7 @@ from random import Random
 from skep.process.tasks import wait_first
 from tests.sim.cluster.data_steps import Storage
 from tests.sim.cluster.network import Network
+from tests.sim.cluster.replication import SimulatedGroups
 from tests.sim.cluster.scheduler import Process, Scheduler
 from tests.sim.cluster.system import simulate_system
 from tests.sim.cluster.trace import Trace
@@ -38,6 +39,7 @@ class World:
         self.kernel = Process(self.scheduler, "kernel", self.now_ns)
         self.network = Network(self.kernel, Random(self.random.random()))
         self.storage = Storage()
+        self.groups = SimulatedGroups(self)
         self.directory = Path()
         self.addresses_by_node_id: dict[str, str] = {}
         self._user = Process(self.scheduler, "user", self.now_ns)
