@@ -101,6 +101,7 @@ nav:
           - guides/own-proxy.md
       - Keep data:
           - guides/database.md
+          - guides/database-failover.md
           - guides/back-up-data.md
           - guides/move-data.md
           - guides/disaster-recovery.md
@@ -161,6 +162,7 @@ nav:
       - Data:
           - reference/volumes.md
           - reference/stateful.md
+          - reference/failover.md
           - reference/replication.md
           - reference/cluster-volumes.md
           - reference/backups.md

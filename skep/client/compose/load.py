@@ -37,6 +37,7 @@ from skep.client.compose.core.env_secrets import (
     attach_env_secrets,
     list_secret_commands,
 )
+from skep.client.compose.core.failover import expand_failover
 from skep.client.compose.core.interpolation import overlay
 from skep.client.compose.core.label_blocks import apply_label_blocks
 from skep.client.compose.core.merge import remove_duplicates
@@ -74,6 +75,7 @@ _OVERRIDE_FILES: Final = (
 )
 _STACK_NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
 _COMMAND_LINE: Final = Location("")
+_MEMBER_CONTEXT: Final = str(Path(__file__).parents[2] / "postgres_member")
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +85,7 @@ class LoadedStack:
     project: the project settings to store with the stack; None if it uses the defaults of 0.3.0.
     commands: the command that supplies each secret. A secret is empty until its command has run.
     builds: the build of each service that has one, by the service's full name.
+    has_failover: a service was expanded into the members of a PostgreSQL group.
     """
 
     spec: StackSpec
@@ -93,6 +96,7 @@ class LoadedStack:
     private: PrivateValues = field(default_factory=PrivateValues)
     builds: Mapping[str, ServiceBuild] = field(default_factory=dict)
     notes: tuple[PlanNote, ...] = ()
+    has_failover: bool = False
 
 
 def load_stack(
@@ -329,6 +333,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         project_settings = StackProject(
             Dialect=dialect, Directory=binds.node_directory, Folders=binds.data_directories
         )
+    has_failover = expand_failover(namespace, builds, _MEMBER_CONTEXT)
     spec = convert_stack(namespace, inactive, contents)
     report.check()
     if report.has_new_defaults:
@@ -341,7 +346,15 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     commands = list_secret_commands(namespace)
     hazards, notes = tuple(report.hazards), tuple(dict.fromkeys(report.notes))
     return LoadedStack(
-        spec, report.warnings, hazards, project_settings, commands, report.private, builds, notes
+        spec,
+        report.warnings,
+        hazards,
+        project_settings,
+        commands,
+        report.private,
+        builds,
+        notes,
+        has_failover,
     )
 
 

@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Final
 
 from skep.api.labels.row import Access, Label, Prerequisite, Topic, requires_opt_in
-from skep.api.labels.value_types import ValueType, choice, match
+from skep.api.labels.value_types import BOOLEAN, ValueType, choice, match
 from skep.api.mount_targets import clean_target
 
 DATABASES: Final = Topic("declared databases", "reference/backup-recipes.md", "skep.database.")
@@ -59,4 +59,22 @@ DATABASE_PATH: Final = Label(
     max_length=1000,
     replaces_tasks=True,
     help="SQLite's file, or the folder with a server's data.",
+)
+FAILOVER: Final[Label[bool]] = Label(
+    name="skep.failover",
+    type=BOOLEAN,
+    topic=Topic("databases that fail over", "reference/failover.md"),
+    since="0.5.0",
+    access=Access.USER,
+    default="false",
+    needs=(
+        Prerequisite(f"{DATABASE}=postgres"),
+        # The client drops the label when it expands the service.
+        Prerequisite(
+            "`skep stack deploy` of Skep 0.5.0 or later, which turns the service into its members",
+            lambda labels: not FAILOVER.read(labels),
+        ),
+    ),
+    help="Runs PostgreSQL as three members on three nodes, with Patroni and etcd. The loss of one "
+    "node then loses no acknowledged commit.",
 )

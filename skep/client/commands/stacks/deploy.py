@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes.v0_4 import STACK_BUILDS
+from skep.api.behavior_changes.v0_4 import STACK_BUILDS, VOLUME_HOMES
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.table.http import HTTP_CERTIFICATE
@@ -25,6 +25,7 @@ from skep.api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
     PlannedPhase,
+    StackDefaults,
     StackDeployRequest,
     StackPlan,
     StackRollbackRequest,
@@ -165,6 +166,8 @@ def _build_request(
         args, get_settings, lambda: args.build or not is_change_disabled(api, STACK_BUILDS)
     )
     settings = get_settings(loaded.spec.Name)
+    if loaded.has_failover:
+        _require_failover_support(api, settings.Defaults)
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
@@ -194,6 +197,16 @@ def _build_request(
         ShowsNotes=shows_notes(args),
     )
     return with_commit(request, args, settings.DeployedCommit), loaded, builds
+
+
+def _require_failover_support(api: ApiClient, defaults: StackDefaults) -> None:
+    """Fail if a manager would ignore the role probe, or the data has no home. Errors: SkepError."""
+    require_level_support(api, CompatibilityLevel.V0_5, "failover")
+    if not defaults.includes(VOLUME_HOMES):
+        raise SkepError(
+            f"failover needs a home for the database's volume, which the stack's defaults "
+            f"{defaults} do not give: first deploy with `--defaults 0.5.0` and without failover"
+        )
 
 
 def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:

@@ -120,7 +120,7 @@ def take_builds(
             value_files=value_files,
             omits_value_files=omits_value_files,
         )
-        service["image"] = service.get("image") or _derive_repository(namespace.name, key)
+        service["image"] = service.get("image") or derive_repository(namespace.name, key)
         builds[name] = ServiceBuild(
             definition=definition,
             image=service["image"],
@@ -147,7 +147,7 @@ def _resolve_services(
     return structs.replace(settings, NamedContexts=contexts)
 
 
-def _derive_repository(stack: str, service: str) -> str:
+def derive_repository(stack: str, service: str) -> str:
     """Return `STACK-SERVICE` as Compose names an image, made valid where necessary."""
     name = f"{stack}-{service}".lower()
     try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import PurePath
 
+from skep.api.labels.table.services import STATEFUL
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackSpec
 from skep.client.compose.core.namespace import Namespace
@@ -75,7 +76,8 @@ def _iter_life_cycle_texts(service: Section, spec: ServiceSpec) -> Iterator[_Tex
 
 def _iter_name_texts(namespace: Namespace, service: Section, spec: ServiceSpec) -> Iterator[_Text]:
     replicas = spec.Mode.Replicated.Replicas if spec.Mode.Replicated else None
-    if (replicas or 1) > 1 and not service.get("deploy", {}).get("endpoint_mode"):
+    has_unnamed_replicas = (replicas or 1) > 1 and not STATEFUL.read(spec.Labels)
+    if has_unnamed_replicas and not service.get("deploy", {}).get("endpoint_mode"):
         yield (
             "names",
             "the replicas share one virtual address, and have no names of their own",
