@@ -36,6 +36,8 @@ from engine.overlay.gateway import detach_gateway
 from engine.overlay.ports.gateway import NodeGateway
 from engine.overlay.state import OverlayState
 from engine.paths import prober
+from engine.paths.primaries import follow_primaries
+from engine.paths.saved_primaries import load_primaries
 from engine.plugins.catalog import PluginCatalog
 from engine.plugins.networks import driver as remote_driver
 from engine.ports.records import Records
@@ -130,6 +132,9 @@ def create_overlay_env(
     env.state.create_gateway = lambda: _create_gateway(env)
     resources.push_async_callback(detach_gateway, env)
     resources.push_async_callback(cancel, asyncio.create_task(_probe_paths(env), name="paths"))
+    env.state.saved_primaries = load_primaries(current.exec_root)
+    primaries = asyncio.create_task(follow_primaries(env, SystemClock()), name="primaries")
+    resources.push_async_callback(cancel, primaries)
     add_builtin_drivers(networks)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env

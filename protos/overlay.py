@@ -18,6 +18,7 @@ from skep.api.types.overlay import (
     AttachmentAddresses,
     Member,
     NetworkUpdate,
+    OverlayGroup,
     OverlayKey,
     OverlayService,
     OverlayUpdate,
@@ -144,11 +145,20 @@ def _service_to_wire(service: OverlayService) -> overlay_pb2.ServiceEndpoint:
     is_hidden = service.http is not None and (
         service.http.options.has_guard or any(rule.port for rule in service.http.hosts)
     )
+    targets, wire_group = service.targets, None
+    if (group := service.group) is not None:
+        wire_group = overlay_pb2.ReplicationGroup(
+            member_ids=group.member_ids,
+            primary_id=group.primary_id,
+            targets=_weights_to_wire(targets),
+        )
+        targets = group.select_targets(targets, group.primary_id)
     message = overlay_pb2.ServiceEndpoint(
         id=service.id,
         names=service.names,
         addresses=service.addresses,
-        targets=_weights_to_wire(service.targets),
+        targets=_weights_to_wire(targets),
+        group=wire_group,
         local_only=service.is_local_only,
         health_port=service.health_port,
         http=b"" if is_hidden else route,
@@ -171,11 +181,16 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
     route = _route_from_wire(service.guarded_http or service.http)
     guarded_ports = service.guarded_ports if route and route.options.has_guard else ()
     limited_ports = (*service.limited_ports, *(port for port in guarded_ports if port.subnets))
+    targets, group = service.targets, None
+    if service.HasField("group"):
+        targets = service.group.targets
+        group = OverlayGroup(tuple(service.group.member_ids), service.group.primary_id)
     return OverlayService(
         id=service.id,
         names=tuple(service.names),
         addresses=tuple(service.addresses),
-        targets={target.member_id: target.weight for target in service.targets},
+        targets={target.member_id: target.weight for target in targets},
+        group=group,
         ports=tuple(
             PortConfig(Protocol=port.protocol, PublishedPort=port.published, TargetPort=port.target)
             for port in (*service.ports, *service.limited_ports, *guarded_ports)

@@ -8,7 +8,7 @@ retries.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 import structlog
 from msgspec.structs import replace
@@ -119,6 +119,11 @@ class Gateway:
                 await self._apply_changes(self._build_plans(network_id, service_ids))
             if not self._is_synced and not self._failure and self._addresses:
                 await self._sync()
+
+    async def abort_connections(self, network_id: str, addresses: Collection[str]) -> None:
+        """Abort the proxy's connections to these tasks, with their requests and WebSockets."""
+        if self._is_running and network_id in self._endpoints:
+            await self._proxy.abort_connections(addresses)
 
     async def repair(self) -> None:
         """Retry failed steps whose backoff has expired."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Protocol
 
 from engine.gateway.core.route import ProxyRoute
@@ -54,6 +54,9 @@ class Proxy(Protocol):
     async def take_traffic(self) -> tuple[TaskTraffic, ...]:
         """Return the requests that have finished since the previous call, by service and task."""
         ...
+
+    async def abort_connections(self, addresses: Collection[str]) -> None:
+        """Abort all connections to these tasks, with their requests and WebSockets."""
 
     async def detach(self) -> None:
         """Stop watching the proxy, and leave it running."""

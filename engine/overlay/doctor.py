@@ -179,8 +179,8 @@ async def _check_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
 def _diff_dns_entries(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> Iterable[str]:
-    for service_id, service in (net_state.services | net_state.filtered_services).items():
-        for dns_key, entry in build_service_entries(service_id, service, net_state.members).items():
+    for service in map(net_state.filter_unreachable, net_state.services.values()):
+        for dns_key, entry in build_service_entries(service.id, service, net_state.members).items():
             if not env.store.dns.has(f"{network.id}/{dns_key}", network.id, entry):
                 yield f"network {network.name}: no DNS entry for {', '.join(entry.names)}"
 

@@ -37,6 +37,7 @@ from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SYSTEM_SANDBOXE
 from engine.overlay.core.mesh import Port
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import FlowTarget
+from skep.api.types.overlay import Member
 
 log = structlog.get_logger(__name__)
 
@@ -137,6 +138,16 @@ async def rebalance_flows(env: OverlayEnv, network_id: str, addresses: Collectio
 async def delete_stuck_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
     """Delete TCP flows that get no reply from these targets, which resets the connections."""
     await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, skip_idle=True)
+
+
+async def reset_member_connections(
+    env: OverlayEnv, network_id: str, members: Iterable[Member]
+) -> None:
+    """Reset the connections that reached these members of a group through the service's name."""
+    if addresses := {address for member in members for address in member.addresses}:
+        await _reset_on_network(env, network_id, addresses)
+        if env.state.gateway is not None:
+            await env.state.gateway.abort_connections(network_id, addresses)
 
 
 async def delete_unanswered_flows(env: OverlayEnv) -> None:

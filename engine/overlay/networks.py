@@ -23,6 +23,7 @@ from engine.overlay.core.discovery import (
     targets_by_address,
     to_peer,
 )
+from engine.overlay.core.primaries import PrimaryChoice, follow_report
 from engine.overlay.encryption import is_encrypted, sync_encryption
 from engine.overlay.env import OverlayEnv
 from engine.overlay.filters import list_tunnel_ports, update_tunnel_senders
@@ -233,13 +234,28 @@ async def set_unreachable_nodes(
         changed_ids = {
             service_id
             for service_id, service in net_state.services.items()
-            if net_state.filter_service(service) != net_state.get_usable_service(service_id)
+            if service.group is not None  # `tasks.NAME` also lists its standbys
+            or net_state.filter_service(service) != net_state.get_usable_service(service_id)
         }
         for service_id in changed_ids:
             _update_usable_service(env, network.id, net_state, service_id)
         if targets := _usable_targets_by_vip(net_state, changed_ids):
             await update_balancers(env, env.store.list_attached_sandboxes(network.id), targets)
         return changed_ids
+
+
+async def set_primary(
+    env: OverlayEnv, network_id: str, service_id: str, choice: PrimaryChoice
+) -> None:
+    """Point a replication group's VIPs at the member that this node has chosen."""
+    async with env.state.lock(network_id):
+        net_state = env.state.find(network_id)
+        if net_state is None or service_id not in net_state.primaries:
+            return
+        net_state.primaries[service_id] = choice
+        _update_usable_service(env, network_id, net_state, service_id)
+        targets = _usable_targets_by_vip(net_state, [service_id])
+        await update_balancers(env, env.store.list_attached_sandboxes(network_id), targets)
 
 
 def _usable_targets_by_vip(
@@ -289,8 +305,15 @@ def _update_usable_service(
     """Recompute a changed or removed service's reachable targets, and replace its DNS entries."""
     net_state.filtered_services.pop(service_id, None)
     service = net_state.services.get(service_id)
+    if service is None or service.group is None:
+        net_state.primaries.pop(service_id, None)
+    elif service_id not in net_state.primaries:
+        saved = env.state.saved_primaries.pop((network_id, service_id), None)
+        net_state.primaries[service_id] = saved or follow_report(service.group)
+        env.state.groups_changed.notify()
     if service is not None and (usable := net_state.filter_service(service)) is not service:
-        service = net_state.filtered_services[service_id] = usable
+        net_state.filtered_services[service_id] = usable
+        service = usable if service.group is None else net_state.filter_unreachable(service)
     prefix = _dns_key(network_id, "")
     old_entries = net_state.dns_entries.get(service_id, {})
     new_entries = build_service_entries(service_id, service, net_state.members)

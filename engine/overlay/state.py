@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 from weakref import WeakValueDictionary
 
 from msgspec import Struct
@@ -25,7 +25,7 @@ from engine.overlay.core.discovery import filter_targets, targets_by_address, to
 from engine.overlay.core.esp import TunnelPath, XfrmConfig
 from engine.overlay.core.mesh import MeshTable, Port
 from engine.overlay.core.overlay import PeerTable
-from engine.overlay.core.primaries import RoleSample
+from engine.overlay.core.primaries import PrimaryChoice, RoleSample, follow_report
 from engine.overlay.core.source_filter import SourceFilter
 from engine.overlay.core.tunnel_filter import TunnelFilter
 from engine.overlay.ports.gateway import NodeGateway
@@ -35,6 +35,9 @@ from skep.api.types.networks import NetworkTaskInfo, ServiceInfo
 from skep.api.types.node_health import BrokenPath
 from skep.api.types.overlay import Member, OverlayKey, OverlayService, canary_side_id
 from skep.process.notifier import Notifier
+
+GroupKey: TypeAlias = tuple[str, str]
+"""The ids of a network, and of a replication group on it."""
 
 
 class EncryptionSpec(Struct, frozen=True):
@@ -116,6 +119,8 @@ class NetworkState:
         self.unreachable_addresses: frozenset[str] = frozenset()
         # For each service with withdrawn targets, a copy of the service that omits them.
         self.filtered_services: dict[str, OverlayService] = {}
+        # For each replication group, by service id, the member that gets its connections.
+        self.primaries: dict[str, PrimaryChoice] = {}
 
     def put_member(self, member_id: str, member: Member) -> None:
         """Store a member that the managers have sent."""
@@ -176,6 +181,25 @@ class NetworkState:
         return self.filtered_services.get(service_id) or self.services.get(service_id)
 
     def filter_service(self, service: OverlayService) -> OverlayService:
+        """Return a service without its unreachable targets, and without a group's standbys."""
+        reachable = self.filter_unreachable(service)
+        if (group := service.group) is None:
+            return reachable
+        choice = self.primaries.get(service.id) or follow_report(group)
+        primary_id = choice.task_id if choice.is_open else ""
+        return replace(service, targets=group.select_targets(reachable.targets, primary_id))
+
+    def list_group_members(self, service_id: str = "") -> list[Member]:
+        """Return the members of a replication group, or of all groups."""
+        return [
+            self.members[member_id]
+            for id_ in self.primaries
+            if service_id in ("", id_) and (group := self.services[id_].group)
+            for member_id in group.member_ids
+            if member_id in self.members
+        ]
+
+    def filter_unreachable(self, service: OverlayService) -> OverlayService:
         """Return a service without its unreachable targets; the same object if none is removed."""
         canary = self.services.get(canary_side_id(service.id))
         return filter_targets(
@@ -187,6 +211,7 @@ class NetworkState:
         members = (
             self.members.get(member_id)
             for service_id, usable in self.filtered_services.items()
+            if usable.group is None
             for member_id in self.services[service_id].targets.keys() - usable.targets.keys()
         )
         return {
@@ -248,6 +273,9 @@ class OverlayState:
         self.zero_weight_ages: dict[FlowTarget, int] = {}
         # The roles of this node's members of replication groups, by task id, as the agent probes.
         self.local_roles: dict[str, RoleSample] = {}
+        # The previous daemon's choices, until their groups are known again.
+        self.saved_primaries: dict[GroupKey, PrimaryChoice] = {}
+        self.groups_changed = Notifier()
         # Path probe results, and a callback that probes on demand. See `engine/paths/report.py`.
         self.broken_paths: tuple[BrokenPath, ...] = ()
         self.broken_paths_changed = Notifier()
@@ -257,6 +285,11 @@ class OverlayState:
     def has_peers(self) -> bool:
         """Whether another node has a member on any network."""
         return any(net_state.peers.has_nodes for net_state in self._networks.values())
+
+    @property
+    def has_groups(self) -> bool:
+        """Whether any network has a replication group."""
+        return any(net_state.primaries for net_state in self._networks.values())
 
     def notify_routes_changed(self, net_state: NetworkState) -> None:
         """Record that a network's members or services have changed."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from engine.overlay.env import OverlayEnv
+from engine.overlay.flows import reset_member_connections
 from engine.overlay.ingress import open_ingress, set_published_services
 from engine.overlay.namespace import get_network_state
 from engine.overlay.networks import set_members, set_services, set_targets
@@ -22,6 +23,8 @@ async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> 
     members: dict[str, Member | None] = {member.id: member for member in update.members}
     services: dict[str, OverlayService | None] = dict.fromkeys(update.removed_services)
     services |= {service.id: service for service in update.services}
+    net_state = get_network_state(env, network)
+    group_members = net_state.list_group_members()
     if members or is_full_update:
         await set_members(env, network.id, members)
     if services or is_full_update:
@@ -30,6 +33,11 @@ async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> 
         await set_targets(env, network.id, update.targets)
     if network.is_ingress:
         await _update_routing_mesh(env, update, is_full_update=is_full_update)
+    if group_members:
+        # The removal of a member deletes its flows, after which no idle client could be reset.
+        kept_ids = {member.id for member in net_state.list_group_members()}
+        former = [member for member in group_members if member.id not in kept_ids]
+        await reset_member_connections(env, network.id, former)
     if is_full_update:
         await set_members(env, network.id, members, replace_all=True)
     elif update.removed_members:

@@ -12,9 +12,10 @@ import fcntl
 import select
 import socket
 import struct
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from engine.adapters.own_thread import run_in_new_thread
@@ -22,7 +23,12 @@ from engine.networks.adapters.host_links import translate_errors
 from engine.networks.adapters.netns import enter_network
 from engine.networks.adapters.socket_options import attach_filter, set_buffer_size
 from engine.paths.core.frames import ECHO_REPLY, ICMP, build_echo_request
-from engine.paths.core.socket_filters import Program, build_reply_filter, build_traffic_filter
+from engine.paths.core.socket_filters import (
+    Program,
+    build_reply_filter,
+    build_role_filter,
+    build_traffic_filter,
+)
 from skep.api.addresses import get_ip_version
 from skep.process.tasks import finish_in_thread
 
@@ -122,6 +128,55 @@ class TunnelSockets:
                 frames = _drain(tunnel.traffic_socket, _MAX_SAMPLES_PER_READ)
                 samples += ((tunnel.network_id, frame) for frame in frames)
         return replies, samples
+
+
+class RoleSockets:
+    """The sockets for questions about roles, by network id and VNI. Errors count as packet loss."""
+
+    def __init__(self) -> None:
+        self._sockets: dict[tuple[str, int], socket.socket] = {}
+
+    async def refresh(
+        self, marks: Mapping[tuple[str, int], int], get_namespace: Callable[[str], str]
+    ) -> None:
+        """Keep a socket on exactly these tunnels, each with its `SO_MARK`."""
+        for key, sock in [*self._sockets.items()]:
+            if key not in marks or not _has_device(sock):
+                await finish_in_thread(self._sockets.pop(key).close)
+        for key in marks.keys() - self._sockets.keys():
+            network_id, vni = key
+            create = partial(_open_role_socket, Path(get_namespace(network_id)), vni, marks[key])
+            with suppress(OSError):  # during a repair; the prober reports a lasting failure
+                self._sockets[key] = await run_in_new_thread(create, socket.socket.close)
+
+    async def close_all(self) -> None:
+        """Close all sockets."""
+        while self._sockets:
+            await finish_in_thread(self._sockets.popitem()[1].close)
+
+    def send(self, network_id: str, vni: int, frame: bytes) -> None:
+        """Send a frame."""
+        if (sock := self._sockets.get((network_id, vni))) is not None:
+            with suppress(OSError):
+                sock.send(frame)
+
+    def receive(self, network_id: str) -> list[bytes]:
+        """Return the frames that have arrived on a network."""
+        sockets = (sock for (id_, _), sock in self._sockets.items() if id_ == network_id)
+        return [frame for sock in sockets for frame in _drain(sock, _MAX_REPLIES_PER_READ)]
+
+
+def _open_role_socket(namespace: Path, vni: int, mark: int) -> socket.socket:
+    with ExitStack() as undo:
+        enter_network(namespace)
+        sock = _open_socket(undo, vni, build_role_filter(), _PROBE_BUFFER_BYTES)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+        undo.pop_all()
+    return sock
+
+
+def _has_device(bound_socket: socket.socket) -> bool:
+    return bool(bound_socket.getsockname()[0])
 
 
 def _open_tunnels(network_id: str, namespace: Path, vnis: Sequence[int]) -> list[_Tunnel]:

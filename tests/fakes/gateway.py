@@ -26,6 +26,7 @@ class FakeProxy:
         self.error: SkepError | None = None
         self.refused: set[str] = set()
         self.problem = ""
+        self.aborted: set[str] = set()
         self.traffic: tuple[TaskTraffic, ...] = ()
         self.draining_tasks: frozenset[str] = frozenset()
         self._ports: dict[str, int] = {}
@@ -35,6 +36,9 @@ class FakeProxy:
         if self.error is not None:
             raise self.error
         self.is_running = True
+
+    async def abort_connections(self, addresses) -> None:
+        self.aborted.update(addresses)
 
     async def apply(
         self, changes: Mapping[str, ProxyRoute | None], *, replace_all: bool = False

@@ -110,6 +110,25 @@ async def abort_dead_connections(
         log.info("gateway.connections_aborted", count=len(handles))
 
 
+async def abort_connections_to(namespace: Path, addresses: Collection[str]) -> None:
+    """Abort the connections that the gateway has opened to these tasks, even if they respond."""
+
+    def abort() -> None:
+        # A task can also be a client. Such a connection has the local port of a listener.
+        listening = {tcp.local_port for tcp in _list_sockets(namespace, _LISTENING).values()}
+        handles = [
+            handle
+            for handle, tcp in _list_sockets(namespace, _ESTABLISHED).items()
+            if tcp.address in addresses and tcp.local_port not in listening
+        ]
+        abort_connections(namespace, handles)
+
+    try:
+        await run_in_new_thread(abort)
+    except OSError as error:
+        log.warning("gateway.connections_not_aborted", reason=str(error))
+
+
 async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -> Never:
     """Abort dead connections until cancelled, while the daemon is down and cannot remove tasks."""
     api = RuntimeApi(directory)
@@ -136,6 +155,7 @@ _SOCK_DIAG_BY_FAMILY, _SOCK_DESTROY = 20, 21
 _REQUEST_WITH_ACK: Final = 0x5
 _INET_DIAG_INFO: Final = 2
 _ESTABLISHED: Final = 1 << 1
+_LISTENING: Final = 1 << 10
 _REQUEST: Final = struct.Struct("=BBBxI48s")  # family, protocol, extensions, states, socket id
 _RESPONSE: Final = struct.Struct("=3xB48s20x")  # unanswered retransmissions or probes, socket id
 _SOCKET_ID: Final = struct.Struct("!HH16x16s12x")  # local port, remote port, remote address
@@ -145,13 +165,19 @@ _TCP_INFO: Final = struct.Struct("=2xBB40xI4xII8xI")
 
 def list_unanswered_connections(namespace: Path) -> dict[bytes, TcpConnection]:
     """Return connections with unacknowledged retransmits or probes, by handle. Errors: OSError."""
+    return _list_sockets(namespace, _ESTABLISHED, only_unanswered=True)
+
+
+def _list_sockets(
+    namespace: Path, states: int, *, only_unanswered: bool = False
+) -> dict[bytes, TcpConnection]:
     enter_network(namespace)
     connections = {}
     with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
         for family in (socket.AF_INET, socket.AF_INET6):
-            for response in netlink.dump(_SOCK_DIAG_BY_FAMILY, _pack_request(family, b"")):
+            for response in netlink.dump(_SOCK_DIAG_BY_FAMILY, _pack_request(family, b"", states)):
                 unanswered, socket_id = _RESPONSE.unpack_from(response)
-                if unanswered:
+                if unanswered or not only_unanswered:
                     info = dict(parse_attributes(response[_RESPONSE.size :]))[_INET_DIAG_INFO]
                     handle = _pack_request(family, socket_id)
                     connections[handle] = _parse_connection(family, socket_id, info)
@@ -167,9 +193,9 @@ def abort_connections(namespace: Path, handles: Iterable[bytes]) -> None:
             netlink.send(message, ignore={errno.ENOENT, errno.ESTALE})
 
 
-def _pack_request(family: int, socket_id: bytes) -> bytes:
+def _pack_request(family: int, socket_id: bytes, states: int = _ESTABLISHED) -> bytes:
     extensions = 1 << (_INET_DIAG_INFO - 1)
-    return _REQUEST.pack(family, socket.IPPROTO_TCP, extensions, _ESTABLISHED, socket_id)
+    return _REQUEST.pack(family, socket.IPPROTO_TCP, extensions, states, socket_id)
 
 
 def _parse_connection(family: int, socket_id: bytes, info: bytes) -> TcpConnection:

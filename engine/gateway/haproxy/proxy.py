@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -30,7 +30,7 @@ from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute, is_for_other_port
 from engine.gateway.haproxy import files, process
 from engine.gateway.haproxy.certificate_store import ProxyCertificates
-from engine.gateway.haproxy.dead_connections import DeadConnectionReaper
+from engine.gateway.haproxy.dead_connections import DeadConnectionReaper, abort_connections_to
 from engine.gateway.haproxy.launcher import HaProxyLauncher, wait_for_exit
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
@@ -190,6 +190,10 @@ class HaProxy:
                 elif self._worker is not None:
                     await run_to_completion(self._traffic.read())
             return self._traffic.take()
+
+    async def abort_connections(self, addresses: Collection[str]) -> None:
+        """Abort all connections to these tasks, with their requests and WebSockets."""
+        await abort_connections_to(self._namespace, addresses)
 
     async def detach(self) -> None:
         """Stop supervising the proxy, but leave it running."""

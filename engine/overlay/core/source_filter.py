@@ -27,6 +27,8 @@ from engine.overlay.core.overlay import format_differences
 from skep.api.addresses import get_ip_version
 
 TABLE = "skep-sources"
+NODES_ETHER_TYPE = 0x88B5
+"""Marks the frames that daemons exchange through a tunnel. IEEE 802 reserves it for local use."""
 
 _LINK_LOCAL = "fe80::/10"
 # ICMPv6 (protocol 58) is matched with `meta`, because nft's `icmpv6` match misses VLAN-tagged
@@ -39,6 +41,7 @@ set claims6 {{ typeof iifname . @th,64,128; }}
 set serving {{ type ifname; }}
 chain arriving {{
     type filter hook prerouting priority 0; policy accept;
+    meta protocol {nodes_ether_type:#x} drop
     iifname "vx*" accept
     iifname @serving jump opening
     iifname . ether saddr . ip saddr @own4 accept
@@ -94,7 +97,10 @@ class SourceFilter:
     def rebuild(self, sources: Mapping[str, PermittedSource]) -> str:
         """Return the script that replaces the whole table."""
         self._elements, self._sources = {}, {}
-        content = _CONTENT.format(external_rules="\n    ".join(self._build_external_source_rules()))
+        content = _CONTENT.format(
+            nodes_ether_type=NODES_ETHER_TYPE,
+            external_rules="\n    ".join(self._build_external_source_rules()),
+        )
         return replace_table_script(TABLE, content, self.update(sources), family=BRIDGE)
 
     def update(self, sources: Mapping[str, PermittedSource]) -> str:

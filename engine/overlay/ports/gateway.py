@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Protocol
 
 from skep.api.types.gateway import GatewayReport, HostCertificate
@@ -27,6 +27,9 @@ class NodeGateway(Protocol):
 
     async def refresh_routes(self, network_id: str, service_ids: Iterable[str]) -> None:
         """Update routes after this node, rather than a manager, changed their usable backends."""
+
+    async def abort_connections(self, network_id: str, addresses: Collection[str]) -> None:
+        """Abort the proxy's connections to these tasks, with their requests and WebSockets."""
 
     async def repair(self) -> None:
         """Retry failed steps whose backoff has expired. Call this every few seconds."""

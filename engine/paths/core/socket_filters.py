@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from engine.overlay.core.source_filter import NODES_ETHER_TYPE
 from engine.paths.core import frames
 
 Program = list[tuple[int, int, int, int]]
@@ -54,6 +55,11 @@ def build_traffic_filter() -> Program:
             for version, start in _list_transport_offsets()
         ]
     )
+
+
+def build_role_filter() -> Program:
+    """Return the program that accepts questions and answers about roles."""
+    return _compile([[_Field(_LOAD_HALF, _ETHER_TYPE_OFFSET, NODES_ETHER_TYPE)]])
 
 
 def _list_transport_offsets() -> Iterator[tuple[int, int]]:

@@ -29,15 +29,17 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.node_status import is_up, may_get_traffic
+from manager.state.queries.replication import find_serving_primary, is_replication_group
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.scopes import find_hidden_alias
 from manager.state.queries.targets import is_live_task
 from skep.api.labels.ingress import health_port, is_local_only
+from skep.api.labels.replication import has_role_probe
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.gateway import gateway_id
-from skep.api.types.overlay import Member, OverlayService, canary_side_id
+from skep.api.types.overlay import Member, OverlayGroup, OverlayService, canary_side_id
 from skep.api.types.tasks import TaskState
 
 
@@ -116,7 +118,13 @@ def build_overlay_service(
         is_needed = not network.spec.Ingress or endpoint_id == canary_side_id(service_id)
         return _build_dns_only_service(view, service, endpoint_id, tasks) if is_needed else None
     is_ingress, has_rollout = network.spec.Ingress, active_rollout(view, service.id) is not None
-    tasks, former = select_targets(service, tasks, is_ingress=is_ingress, has_rollout=has_rollout)
+    group = _build_group(view, service, network.id, tasks)
+    # A group's target port moves with its primary.
+    serving = [view.tasks.require(group.primary_id)] if group and group.primary_id else tasks
+    serving, former = select_targets(
+        service, serving, is_ingress=is_ingress, has_rollout=has_rollout
+    )
+    tasks = tasks if group else serving
     targets = compute_target_weights(view, service, tasks)
     if not targets and has_early_targets(service, network):
         targets = {task.id: 1 for task in list_early_targets(view, service, network.id)}
@@ -134,8 +142,31 @@ def build_overlay_service(
         is_local_only=is_local_only(service.spec),
         health_port=health_port(service.spec) if is_ingress else 0,
         http=route,
+        group=group,
     )
     return with_former_ports(overlay_service, former) if former else overlay_service
+
+
+def _build_group(
+    view: View, service: Service, network_id: str, targets: list[Task]
+) -> OverlayGroup | None:
+    """Return a service's replication group, which lasts until its last member is replaced.
+
+    A member is listed before it is healthy: it may become the primary while no manager answers.
+    """
+    probed = [task for task in targets if has_role_probe(task.service_labels)]
+    if not probed and not is_replication_group(service.spec):
+        return None
+    member_ids = sorted(
+        task.id
+        for task in view.tasks.by(service=service.id)
+        if is_live_task(task)
+        and has_role_probe(task.service_labels)
+        and view.nodes.get(task.node_id) is not None
+        and any(network.network_id == network_id for network in task.networks)
+    )
+    primary = find_serving_primary(view, probed)
+    return OverlayGroup(tuple(member_ids), primary.id if primary else "")
 
 
 def _build_dns_only_service(

@@ -121,6 +121,8 @@ class Feed:
         """
         if service is None or replace(service, targets={}) != self.services.get(service.id):
             return {}
+        if service.group is not None:  # an older node would balance over the added standbys
+            return {}
         difference = self.targets[service.id].items() ^ service.targets.items()
         weights = {id_: service.targets.get(id_, 0) for id_, weight in difference if weight}
         return weights if len(weights) == len(difference) else {}

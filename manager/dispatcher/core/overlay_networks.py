@@ -43,6 +43,7 @@ from manager.state.queries.cluster_network import network_to_api
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_live_task, is_target_of
+from skep.api.labels.replication import has_role_probe
 from skep.api.node_networks import is_node_local
 from skep.api.types.overlay import Member, probe_partner_id
 
@@ -220,6 +221,7 @@ def _read_services(
         service_id
         for service_id, task_ids in dirty.targets.items()
         if service_id in feed.moving_ids
+        or _is_group(view, feed, service_id, task_ids)
         or _has_former_ports(view, service_id, filter(None, map(view.tasks.get, task_ids)))
     )
     for service_id in dirty.targets.keys() - full_reread_ids:
@@ -250,8 +252,16 @@ def _read_services(
         service = build_overlay_service(view, network, endpoint_id, targets[service_id])
         current.services[endpoint_id] = service
         if service is not None:
-            dirty.members.update(id_ for id_ in service.targets if id_ not in feed.members)
+            used_ids = chain(service.targets, service.group.member_ids if service.group else ())
+            dirty.members.update(id_ for id_ in used_ids if id_ not in feed.members)
         yield
+
+
+def _is_group(view: View, feed: Feed, service_id: str, task_ids: Iterable[str]) -> bool:
+    if (sent := feed.services.get(service_id)) is not None and sent.group is not None:
+        return True
+    tasks = filter(None, map(view.tasks.get, task_ids))
+    return any(has_role_probe(task.service_labels) for task in tasks)
 
 
 def _record_port_move(view: View, feed: Feed, service_id: str, targets: list[Task]) -> None:

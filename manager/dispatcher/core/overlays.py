@@ -158,4 +158,5 @@ def _get_overlay_fields(task: Task | None) -> tuple[object, ...]:
     attachments = [(network.addresses, network.aliases) for network in task.networks]
     names = get_container_id(task), has_hostname(task), has_slot_names(task)
     is_early = is_starting(task) and DNS_EARLY.read(task.service_labels)
-    return task.node_id, is_target(task), is_early, attachments, names, task.status.Readiness
+    reports = task.status.Readiness, task.status.Replication
+    return task.node_id, is_target(task), is_early, attachments, names, reports

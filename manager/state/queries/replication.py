@@ -11,7 +11,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import has_session
+from manager.state.queries.node_status import has_session, may_get_traffic
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.labels.replication import has_role_probe
 from skep.api.types.replication import MemberRole, ReplicationStatus
@@ -84,3 +84,19 @@ def find_primary(members: Iterable[GroupMember]) -> GroupMember | None:
     """Return the primary; None if no member claims the role, or if several do."""
     primaries = [member for member in members if member.is_primary]
     return primaries[0] if len(primaries) == 1 else None
+
+
+def find_serving_primary(state: View | Transaction, tasks: Iterable[Task]) -> Task | None:
+    """Return the primary that clients reach, even if its node's daemon is away.
+
+    Such a node's last report counts until a connected node reports a primary.
+    """
+    claims = [
+        task
+        for task in tasks
+        if (task.status.Replication or _UNKNOWN).Role is MemberRole.PRIMARY
+        and is_target(task)
+        and may_get_traffic(state.nodes.get(task.node_id))
+    ]
+    claims = [task for task in claims if has_session(state.nodes.require(task.node_id))] or claims
+    return claims[0] if len(claims) == 1 else None

@@ -186,7 +186,7 @@ class Member(_message.Message):
     def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., node_address: _Optional[str] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
-    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http", "limited_ports", "guarded_http", "guarded_ports")
+    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http", "limited_ports", "guarded_http", "guarded_ports", "group")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
@@ -198,6 +198,7 @@ class ServiceEndpoint(_message.Message):
     LIMITED_PORTS_FIELD_NUMBER: _ClassVar[int]
     GUARDED_HTTP_FIELD_NUMBER: _ClassVar[int]
     GUARDED_PORTS_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
     id: str
     names: _containers.RepeatedScalarFieldContainer[str]
     addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -209,7 +210,18 @@ class ServiceEndpoint(_message.Message):
     limited_ports: _containers.RepeatedCompositeFieldContainer[Port]
     guarded_http: bytes
     guarded_ports: _containers.RepeatedCompositeFieldContainer[Port]
-    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ..., limited_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., guarded_http: _Optional[bytes] = ..., guarded_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ...) -> None: ...
+    group: ReplicationGroup
+    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ..., limited_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., guarded_http: _Optional[bytes] = ..., guarded_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., group: _Optional[_Union[ReplicationGroup, _Mapping]] = ...) -> None: ...
+
+class ReplicationGroup(_message.Message):
+    __slots__ = ("member_ids", "primary_id", "targets")
+    MEMBER_IDS_FIELD_NUMBER: _ClassVar[int]
+    PRIMARY_ID_FIELD_NUMBER: _ClassVar[int]
+    TARGETS_FIELD_NUMBER: _ClassVar[int]
+    member_ids: _containers.RepeatedScalarFieldContainer[str]
+    primary_id: str
+    targets: _containers.RepeatedCompositeFieldContainer[Target]
+    def __init__(self, member_ids: _Optional[_Iterable[str]] = ..., primary_id: _Optional[str] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ...) -> None: ...
 
 class Target(_message.Message):
     __slots__ = ("member_id", "weight")

@@ -36,6 +36,19 @@ class Member(Struct, frozen=True, kw_only=True):
     node_address: str = ""
 
 
+class OverlayGroup(Struct, frozen=True):
+    """A replication group's members, healthy or not, and the primary that the managers know."""
+
+    member_ids: tuple[str, ...] = ()
+    primary_id: str = ""
+
+    def select_targets(self, targets: Mapping[str, int], primary_id: str) -> dict[str, int]:
+        """Return the primary, or else the targets from a spec without the role probe."""
+        if primary_id in self.member_ids:
+            return {primary_id: 1}
+        return {id_: weight for id_, weight in targets.items() if id_ not in self.member_ids}
+
+
 class OverlayService(Struct, frozen=True, kw_only=True):
     """A service on an overlay network.
 
@@ -47,6 +60,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     is_local_only: a node forwards incoming connections only to its local targets.
     health_port:   the port on which each node reports its number of local targets; 0 for none.
     http:          a route that the gateway serves; nodes without a gateway use the weights.
+    group:         if set, only its primary gets connections, and `targets` serve `tasks.NAME`.
     """
 
     id: str
@@ -58,6 +72,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     is_local_only: bool = False
     health_port: int = 0
     http: HttpRoute | None = None
+    group: OverlayGroup | None = None
 
     def is_guarded_port(self, port: PortConfig) -> bool:
         """Return whether a published port has a guard, so that only the gateway may serve it."""
