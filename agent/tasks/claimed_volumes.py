@@ -12,6 +12,7 @@ from agent.executor.interface import Executor
 from skep.api.anonymous_volumes import build_image_mounts
 from skep.api.errors import NotFound
 from skep.api.labels.backups import select_backup_labels
+from skep.api.labels.replication import has_role_probe
 from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import (
@@ -37,6 +38,16 @@ class ClaimedVolumeMissing(NotFound):
         super().__init__(
             f"the {kind} {source} is missing on this node: restore it{how}, or use "
             f"`skep {group} release {claim}` to start with an empty {kind}"
+        )
+
+
+class MemberVolumeMissing(NotFound):
+    """A volume of a replication group's member is not on this node."""
+
+    def __init__(self, source: str, member: str) -> None:
+        super().__init__(
+            f"the volume {source} is missing on this node: let the member clone again with "
+            f"`skep node recover --member {member}`"
         )
 
 
@@ -92,6 +103,8 @@ async def check_claimed_volumes(
     for source, claim in _find_claim_names(task, container).items():
         exists = executor.has_path if source.startswith("/") else executor.has_volume
         if source in claimed and not await exists(source):
+            if has_role_probe(task.ServiceLabels) and not source.startswith("/"):
+                raise MemberVolumeMissing(source, f"{task.ServiceName}.{task.Slot}")
             # A stateful service without backups keeps the message of 0.3.0, for scripts.
             is_new = CLAIMS_LABEL in task.ServiceLabels or select_backup_labels(task.ServiceLabels)
             raise ClaimedVolumeMissing(source, claim, may_have_backup=bool(is_new))

@@ -42,7 +42,7 @@ volumes:
     name: 'ledger_pgdata{{if ne .Task.Slot "1"}}-{{.Task.Slot}}{{end}}'
   db-state:
     name: "ledger_db-state-{{.Task.Slot}}"
-    labels: {skep.backup.schedule: "off"}
+    labels: {skep.volume: member}
 secrets:
   db_password: {file: db-password.txt}
   db_replication: {driver: generate}

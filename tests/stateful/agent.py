@@ -14,6 +14,7 @@ from skep.api.errors import NoSpaceLeft, SkepError
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
+from skep.api.types.replication import ReplicationStatus
 from skep.api.types.resources import ResourceObject
 from skep.api.types.tasks import (
     LEASE_EXPIRING,
@@ -51,6 +52,7 @@ class Container:
     volumes: dict[str, bool] = field(default_factory=dict)
     unnamed: list[str] = field(default_factory=list)
     error: str = ""
+    replication: ReplicationStatus | None = None
     timer: asyncio.TimerHandle | None = None
 
     def to_status(self) -> TaskStatus:
@@ -61,6 +63,7 @@ class Container:
             ContainerStatus=self.status,
             Reload=self.reload,
             Err=self.error,
+            Replication=self.replication,
             UnnamedVolumes=self.unnamed or None,
         )
 
@@ -119,6 +122,12 @@ class Agent:
     def fail(self, task_id: str) -> None:
         """Let one container fail."""
         self._enter(task_id, S.FAILED)
+
+    def set_role(self, task_id: str, status: ReplicationStatus) -> None:
+        """Report the role of a replication group's member, if it has changed."""
+        if self.containers[task_id].replication != status:
+            self.containers[task_id].replication = status
+            self._enqueue_report(task_id)
 
     def end_leases(self) -> None:
         """Ask for a successor for each running container, as before a lease's maximum age."""

@@ -101,10 +101,10 @@ class _VolumeBackup:
 
     async def warm_up(self) -> Snapshot:
         """Upload the files, and check that a stop would free the volume."""
-        check_before_stop(self._env, self._step.Volume, allows_readers=True)
+        check_before_stop(self._env, self._step.source, allows_readers=True)
         await self.prepare()
         await self._files.save(self._spec, self._progress.update)
-        check_before_stop(self._env, self._step.Volume, allows_readers=True)
+        check_before_stop(self._env, self._step.source, allows_readers=True)
         return self._snapshot
 
     async def prepare(self) -> None:
@@ -152,7 +152,7 @@ async def _save_files(
     env: DataEnv, files: FileBackup, step: BackUpVolume, spec: SnapshotSpec, progress: StepProgress
 ) -> tuple[BackupSummary, Survey]:
     """Return the summary of a complete snapshot, and the survey of the volume."""
-    record, mount = get_plain_volume(env.volumes, step.Volume), env.build_mount(step.Volume)
+    record, mount = get_plain_volume(env.volumes, step.source), env.build_mount(step.source)
 
     async def save() -> BackupSummary:
         for attempt in range(_ATTEMPTS):
@@ -164,14 +164,14 @@ async def _save_files(
         raise IncompleteSnapshot(f"{summary.error}. {advice}")
 
     if step.IsStopped:
-        check_after_stop(env, step.Volume, allows_readers=True)
+        check_after_stop(env, step.source, allows_readers=True)
     result = await run_both(save(), survey_volume(mount))
     if step.IsStopped:
-        check_after_stop(env, step.Volume, allows_readers=True)
+        check_after_stop(env, step.source, allows_readers=True)
     if (
-        current := env.volumes.store.find(step.Volume)
+        current := env.volumes.store.find(step.source)
     ) is None or current.created != record.created:
-        raise Conflict(f"the volume {step.Volume} was removed during its backup")
+        raise Conflict(f"the volume {step.source} was removed during its backup")
     return result
 
 

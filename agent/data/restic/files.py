@@ -37,21 +37,21 @@ class FileBackup:
         self._env = env
         self._restic = restic
         self._step = step
-        self._record = env.data_root / "restic/parents" / step.Volume
+        self._record = env.data_root / "restic/parents" / step.source
         self._key = sha256(step.Repository.Address.encode()).hexdigest()[:16]
         self._settled_before_s = 0
         self._basis = Basis()
 
     async def prepare(self) -> None:
         """Sync the volume, and choose the parent. This does not need the repository."""
-        path = self._env.build_mount(self._step.Volume).path
+        path = self._env.build_mount(self._step.source).path
         self._settled_before_s, self._basis = await run_both(
             settle_files(path, is_live=not self._step.IsStopped), self._find_basis()
         )
 
     async def save(self, spec: SnapshotSpec, report: Report) -> BackupSummary:
         """Write a snapshot, which is the next one's parent even if it lacks files."""
-        mount, (parent_id, unsettled) = self._env.build_mount(self._step.Volume), self._basis
+        mount, (parent_id, unsettled) = self._env.build_mount(self._step.source), self._basis
         if unsettled:
             warm_up = build_backup_spec(replace(self._step, IsWarmUp=True), secrets.token_hex(8))
             first = await self._restic.back_up_changes(mount, warm_up, parent_id, unsettled, report)
@@ -68,7 +68,7 @@ class FileBackup:
         parent = (await asyncio.to_thread(_read_parents, self._record)).get(self._key)
         if parent is None or not parent.settled_before_s or parent.ended_ns > time.time_ns():
             return Basis()  # the files' times prove nothing, as after the clock was set back
-        mount = self._env.build_mount(self._step.Volume)
+        mount = self._env.build_mount(self._step.source)
         command = ["sh", "-c", 'exec "$@" 2>/dev/null', "sh", *build_find_command(parent)]
         async with run_in_sandbox(command, mount) as process:
             assert process.stdout is not None

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.data.backups.core.members import choose_source, find_source_volume
 from manager.data.backups.core.plan import find_command_container
 from manager.data.backups.core.records import record_failure, record_success
 from manager.data.backups.core.shrinkage import describe_shrinkage
@@ -41,8 +42,10 @@ class BackupDriver(Driver):
 
     async def prepare(self, run: OperationRun) -> None:
         """Write the snapshots; if the tasks are to stop for them, only upload the data."""
+        repository = await wait_for_turn(run, run.operation.repository)
+        if choose_source(run.view(), run.operation) != run.operation:
+            await run.update(choose_source)
         operation = run.operation
-        repository = await wait_for_turn(run, operation.repository)
         node_id = operation.source_node_id
         repository = await open_repository(run, repository, node_id, may_create=True)
         stopped = _list_read_in_stop(operation)
@@ -211,6 +214,7 @@ def _build_step(
         OperationID=run.id,
         Repository=repository.access,
         Volume=volume,
+        MemberVolume=find_source_volume(run.view(), run.operation, volume),
         Owner=run.operation.owner,
         ScopeID=get_scope_tag(run.view(), run.operation.owner),
         ClusterID=get_cluster(run.view().clusters).id,

@@ -6,10 +6,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.data.backups.core.members import locate_backup_source
 from manager.data.backups.core.plan import build_backup, list_live_copy_warnings
 from manager.data.backups.core.sets import SetMember, find_backup_set
 from manager.data.core.groups import index_slots
-from manager.data.core.locations import locate_data
 from manager.data.operations.core.machine import start_operation
 from manager.data.operations.queries import render_operation
 from manager.data.repositories.core.access import (
@@ -45,12 +45,12 @@ async def back_up_volumes(env: ClusterEnv, request: BackupRequest) -> list[Volum
         statuses: list[VolumeOperationStatus] = []
         labelled, index = list_backup_settings(tx), index_slots(tx)
         for name in request.Volumes:
-            if any(name in status.Volumes for status in statuses):
-                continue
-            location = locate_data(tx, name, env.rights)
+            location = locate_backup_source(tx, name, env.rights)
             if env.rights is not UNRESTRICTED:  # before an error can name another scope's secret
                 env.rights.require("update", "claim", location.owner, name)
-            first = SetMember(find_backup_settings(tx, name, location.owner), location)
+            if any(location.name in status.Volumes for status in statuses):
+                continue
+            first = SetMember(find_backup_settings(tx, location.name, location.owner), location)
             members = find_backup_set(tx, first, labelled, index)
             notes = [
                 warning

@@ -105,14 +105,16 @@ class OperationRun:
         """Store the last lines of a failed command, for the users who may read logs."""
         await self.update(lambda _, operation: replace(operation, output=lines))
 
-    async def wait_while(self, explain: Callable[[View], str], timeout_s: float) -> None:
+    async def wait_while(
+        self, explain: Callable[[View], str], timeout_s: float, interval_s: float = _POLL_INTERVAL_S
+    ) -> None:
         """Wait until `explain` returns "", and report its reasons. Errors: Conflict at the end."""
         deadline_s = self.clock.now_s() + timeout_s
         while reason := explain(self.view()):
             if self.clock.now_s() >= deadline_s:
                 raise Conflict(f"gave up after {timeout_s / 60:g} minutes: {reason}")
             await self.report(reason)
-            await self.clock.sleep(_POLL_INTERVAL_S)
+            await self.clock.sleep(interval_s)
 
     def _set_progress(self, event: StepEvent) -> None:
         self.progress = event

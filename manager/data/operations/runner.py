@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from manager.data.operations.cleanups import finish_cleanups, try_cleanups
 from manager.data.operations.core.machine import end_operation, stop_tasks, switch_claims
+from manager.data.operations.core.members import explain_members
 from manager.data.operations.core.pulls import create_pull_tasks, explain_pulls
 from manager.data.operations.core.tasks import (
     START_TIMEOUT_S,
@@ -37,6 +38,8 @@ RETRY_TIMEOUT_S: Final = 120.0
 HELD_RETRY_TIMEOUT_S: Final = 20.0
 """The same while the tasks are stopped: a failure starts them again."""
 _WAIT_TIMEOUT_S: Final = 3600.0
+_CLONE_TIMEOUT_S: Final = 6 * 3600.0
+_CLONE_POLL_S: Final = 1.0
 _TRIAL_TIMEOUT_S: Final = 30.0
 _CLEANUP_TIMEOUT_S: Final = 10.0
 _CANCEL_POLL_S: Final = 0.2
@@ -112,6 +115,16 @@ class Runner:
 
     async def _wait_for_start(self) -> None:
         run = self._run
+        await wait_first(try_cleanups(run), run.clock.sleep(_CLEANUP_TIMEOUT_S))
+        try:
+            await (self._wait_for_members() if run.operation.group else self._wait_for_replicas())
+        except Conflict as error:
+            change = partial(self._driver.on_failed_start, cause=error.message)
+            if (await run.update(change)).phase is Phase.STARTING:
+                raise
+
+    async def _wait_for_replicas(self) -> None:
+        run = self._run
 
         def explain(ignored_slots: Sequence[str], view: View) -> str:
             progress = assess_start(view, run.operation, run.store.now_ns(), ignored_slots)
@@ -119,19 +132,27 @@ class Runner:
                 raise Conflict(progress.reason)
             return progress.reason
 
-        await wait_first(try_cleanups(run), run.clock.sleep(_CLEANUP_TIMEOUT_S))
         fallback = run.operation.restore and run.operation.restore.fallback
-        try:
-            # Only the replicas that have worked on the old data decide on a rollback.
-            if fallback and fallback.broken_slots:
-                await run.wait_while(partial(explain, fallback.broken_slots), START_TIMEOUT_S)
-            await run.wait_while(partial(explain, ()), START_TIMEOUT_S)
-            await self._driver.confirm_start(run)
-            await run.wait_while(partial(explain, ()), START_TIMEOUT_S)
-        except Conflict as error:
-            change = partial(self._driver.on_failed_start, cause=error.message)
-            if (await run.update(change)).phase is Phase.STARTING:
-                raise
+        # Only the replicas that have worked on the old data decide on a rollback.
+        if fallback and fallback.broken_slots:
+            await run.wait_while(partial(explain, fallback.broken_slots), START_TIMEOUT_S)
+        await run.wait_while(partial(explain, ()), START_TIMEOUT_S)
+        await self._driver.confirm_start(run)
+        await run.wait_while(partial(explain, ()), START_TIMEOUT_S)
+
+    async def _wait_for_members(self) -> None:
+        run = self._run
+
+        def explain(view: View, *, needs_standbys: bool = True) -> str:
+            now_ns = run.store.now_ns()
+            return explain_members(view, run.operation, now_ns, needs_standbys=needs_standbys)
+
+        wait_while = partial(run.wait_while, interval_s=_CLONE_POLL_S)
+        await wait_while(partial(explain, needs_standbys=False), START_TIMEOUT_S)
+        is_cloning = not run.operation.rollback_cause
+        await wait_while(explain, _CLONE_TIMEOUT_S if is_cloning else START_TIMEOUT_S)
+        await self._driver.confirm_start(run)
+        await wait_while(explain, START_TIMEOUT_S)
 
     async def _retry(self, work: Callable[[], Awaitable[None]]) -> None:
         """Repeat the work of the current phase while it is unavailable, and not for too long."""

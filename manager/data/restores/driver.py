@@ -11,6 +11,8 @@ from manager.data.operations.cleanups import describe_kept_copy
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import Driver, OperationRun
 from manager.data.operations.steps import StepFailed
+from manager.data.restores.core.group_recovery import check_clone
+from manager.data.restores.core.group_restore import check_no_members
 from manager.data.restores.core.points import record_points
 from manager.data.restores.core.progress import (
     check_source,
@@ -28,9 +30,10 @@ from manager.data.restores.core.rollback import (
 from manager.data.restores.stage import stage_volumes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.restore import Fallback, GroupRestore, RestoredVolume
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
-from manager.state.queries.node_status import get_node_name
-from skep.api.errors import Unavailable
+from manager.state.queries.node_status import get_node_name, is_up
+from skep.api.errors import Conflict, Unavailable
 from skep.api.types.volume_steps import (
     CheckInstall,
     DiscardStaging,
@@ -55,6 +58,7 @@ class RestoreDriver(Driver):
 
     def on_stop(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Record the state to which a rollback returns."""
+        _check_members(tx, operation)
         return record_fallback(tx, operation)
 
     async def finish(self, run: OperationRun) -> None:
@@ -76,11 +80,14 @@ class RestoreDriver(Driver):
         check_source(tx, operation)
         if operation.rollback_cause:
             settle_rollback(tx, operation)
-            node_name = get_node_name(tx, operation.target_node_id)
-            volumes = get_restore(operation).volumes
-            stale = {describe_kept_copy(node_name, volume.name, volume.copy) for volume in volumes}
+            stale = {
+                describe_kept_copy(get_node_name(tx, _get_node_id(operation, v)), v.name, v.copy)
+                for v in get_restore(operation).volumes
+            }
             return replace(operation, notes=[note for note in operation.notes if note not in stale])
-        record_points(tx, operation)
+        # Members that only clone keep the group's data, for which its backups stay valid.
+        if not operation.group or not all(v.is_empty for v in get_restore(operation).volumes):
+            record_points(tx, operation)
         return settle_claims(tx, operation)
 
     async def confirm_start(self, run: OperationRun) -> None:
@@ -99,9 +106,11 @@ class RestoreDriver(Driver):
 
     def describe_result(self, view: View, operation: VolumeOperation) -> str:
         """Name the volumes and their home."""
-        node_name = get_node_name(view, operation.target_node_id)
+        node_name = ", ".join(get_node_name(view, id_) for id_ in operation.target_node_ids)
         if operation.rollback_cause:
             return f"the old data is back on {node_name}"
+        if operation.group is not None:
+            return _describe_members(view, operation.group, node_name)
         if not operation.volumes:
             return f"the services are now on {node_name}, without their data"
         verb = "is" if len(operation.volumes) == 1 else "are"
@@ -112,6 +121,30 @@ class RestoreDriver(Driver):
         for claim_id in () if operation.is_irreversible else get_restore(operation).new_claim_ids:
             if claim_id in tx.claims:
                 tx.claims.remove(claim_id)
+
+
+def _describe_members(view: View, group: GroupRestore, node_names: str) -> str:
+    service = view.services.get(group.service_id)
+    name = service.spec.Name if service else group.service_id
+    if group.is_whole:
+        return f"the group {name} is restored on {node_names}"
+    members = ", ".join(f"{name}.{slot}" for slot in group.slots)
+    return f"{members} {'has' if len(group.slots) == 1 else 'have'} new volumes on {node_names}"
+
+
+def _check_members(tx: Transaction, operation: VolumeOperation) -> None:
+    """Check again what the plan has assumed about replication groups."""
+    if operation.group is not None and operation.is_clone:
+        try:
+            check_clone(tx, operation.group.service_id, operation.group.slots)
+        except Conflict as error:  # the roles are unknown for a moment after an election
+            raise Unavailable(error.message) from error
+    elif not operation.rollback_cause:
+        check_no_members(tx, get_restore(operation))
+
+
+def _get_node_id(operation: VolumeOperation, volume: RestoredVolume) -> str:
+    return volume.node_id or operation.target_node_id
 
 
 async def _retire_old_data(run: OperationRun) -> None:
@@ -131,6 +164,9 @@ async def _install_all(run: OperationRun) -> None:
         await _check_installs(run, is_final=True)
         await run.update(_begin_install)
     operation = run.operation
+    if operation.group and (fallback := get_restore(operation).fallback) and fallback.volumes:
+        await _install_group(run, fallback)
+        return
     for index in range(len(get_restore(operation).volumes)):
         try:
             await _install(run, index)
@@ -145,9 +181,29 @@ async def _install_all(run: OperationRun) -> None:
             return
 
 
+async def _install_group(run: OperationRun, fallback: Fallback) -> None:
+    """Install the volumes of all members, or put the old ones back on the nodes that answer."""
+    installed, cause = [], ""
+    # Go on after a failure: only an answer shows what an earlier attempt has installed.
+    for index, volume in enumerate(get_restore(run.operation).volumes):
+        if not is_up(run.view().nodes.get(volume.node_id)):
+            cause = f"{get_node_name(run.view(), volume.node_id)} is down"
+            continue
+        try:
+            await _install(run, index)
+            installed.append(volume.name)
+        except StepFailed as error:
+            cause = error.message
+    if cause:
+        names = [name for name in installed if name in fallback.volumes]
+        await run.update(partial(roll_back, names=names, cause=cause))
+        await _install_all(run)
+
+
 async def _install(run: OperationRun, index: int) -> None:
     operation = run.operation
-    target_id, volume = operation.target_node_id, get_restore(operation).volumes[index]
+    volume = get_restore(operation).volumes[index]
+    target_id = _get_node_id(operation, volume)
     step = InstallVolume(
         Source=volume.copy or build_staging_name(run.id, index),
         Volume=VolumeDefinition(Name=volume.name, Owner=volume.owner, Labels=volume.labels),
@@ -169,15 +225,18 @@ async def _check_installs(run: OperationRun, *, is_final: bool) -> None:
             MayReplace=volume.may_replace,
             IsFinal=is_final,
         )
-        await run.step(run.operation.target_node_id, step, StepDone)
+        await run.step(_get_node_id(run.operation, volume), step, StepDone)
 
 
 def _begin_install(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
     """Record that volumes may be installed. While the old home is elsewhere, that can be undone."""
     check_source(tx, operation)
+    _check_members(tx, operation)
     target_id, restore = operation.target_node_id, get_restore(operation)
     operation = replace(operation, restore=replace(restore, is_installing=True))
-    if operation.source_node_id in ("", target_id):
+    if operation.source_node_id in ("", target_id) or (restore.group and restore.group.is_whole):
         return replace(operation, is_irreversible=True)
-    retirements = [Cleanup(node_id=target_id, volume=name) for name in operation.volumes]
+    retirements = [
+        Cleanup(node_id=_get_node_id(operation, v), volume=v.name) for v in restore.volumes
+    ]
     return replace(operation, cleanups=[*operation.cleanups, *retirements])

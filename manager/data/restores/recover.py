@@ -22,8 +22,10 @@ from manager.data.restores.core.recovery import (
 )
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.start import describe_restore
+from manager.data.restores.recover_members import clone_member, recover_members
 from manager.data.restores.snapshots import find_repository, read_snapshots
 from manager.orchestrator.claims.core.consumers import VolumeConsumer
+from manager.orchestrator.claims.core.member_data import find_volume_member, iter_all_members
 from manager.routing.env import ClusterEnv
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.core.query import View
@@ -51,6 +53,8 @@ async def recover_nodes(
     A group that cannot be restored is reported in the plan, and does not hold up the others.
     Errors:  InvalidArgument, NotFound, Conflict.
     """
+    if request.Member:
+        return await clone_member(env, request)
     if bool(request.Node) == request.All:
         raise InvalidArgument("name the lost node, or use --all")
     if len(request.Without) > _MAX_GIVEN_UP:
@@ -63,6 +67,9 @@ async def recover_nodes(
     plan = RecoveryPlan(Nodes=sorted({*lost.names.values()}), Problems=[*lost.problems])
     running = _list_running(env, view, lost.names)
     plan.Groups.extend(describe_restore(view, o, env.store.now_ns()) for o in running)
+    read = partial(_read_all, env, open_stream, named=request.Repository)
+    members = await recover_members(env, request, lost.names, target, read)
+    plan.Groups.extend(m for m in members if all(m.OperationID != o.id for o in running))
     groups = _find_groups(env, view, lost.names, running, request, plan)
     volumes = [
         VolumeID(name, location.owner)
@@ -127,12 +134,13 @@ def _find_groups(
     """Return the groups that no restore works on, and add the other data's problems to `plan`."""
     groups, index = [], index_slots(view)
     seen_claim_ids = {claim_id for operation in running for claim_id in operation.claim_ids}
+    seen_claim_ids |= {claim.id for member in iter_all_members(view) for claim in member.claims}
     for node_id in node_ids:
         data, seen = list_node_data(view, env.rights, node_id, request.Without), set[str]()
         for location in data.locations:
             ids = {claim.id for claim in location.claims}
             is_seen = ids <= seen_claim_ids if ids else location.name in seen
-            if not is_seen:
+            if not is_seen and not find_volume_member(view, location.name, location.owner):
                 group = find_group(view, location, index)
                 groups.append((location, group))
                 seen.update(group.sources)

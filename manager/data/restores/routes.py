@@ -67,7 +67,8 @@ async def post_recovery(
     request: Request, env: Cluster, recovery: Annotated[RecoveryRequest, body(RecoveryRequest)]
 ) -> JsonResponse:
     """Start restoring the volumes of a lost node on other nodes."""
-    annotate(request.scope, name=recovery.Node[:255], force=recovery.Force, dry_run=recovery.DryRun)
+    name = recovery.Node or recovery.Member or ""
+    annotate(request.scope, name=name[:255], force=recovery.Force, dry_run=recovery.DryRun)
     state = request.app.state
     plan = await recover_nodes(env, state.open_stream, state.is_node_running, recovery)
     count = len(plan.Problems) + sum(bool(group.Problems) for group in plan.Groups)
@@ -91,4 +92,4 @@ def _describe_volumes(plans: Sequence[RestorePlan]) -> Iterator[str]:
             source = (
                 f"{snapshot.Volume}@{snapshot.ID[:SHORT_ID_LENGTH]}" if snapshot else volume.Copy
             )
-            yield f"{volume.Name} on {plan.Node} from {source}"
+            yield f"{volume.Name} on {volume.Node or plan.Node} from {source or 'its group'}"

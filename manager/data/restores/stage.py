@@ -15,6 +15,7 @@ from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
 from manager.data.restores.load import AdaptTask, load_dump
 from manager.state.objects.owners import get_owner
 from skep.api.types.volume_steps import (
+    CreateStaging,
     FetchSnapshot,
     StepDone,
 )
@@ -27,7 +28,7 @@ async def stage_volumes(run: OperationRun, adapt: AdaptTask = lambda task, _: ta
     """
     for index, volume in enumerate(get_restore(run.operation).volumes):
         check_source(run.view(), run.operation)
-        if volume.snapshot is not None and not volume.is_staged:
+        if (volume.snapshot is not None or volume.is_empty) and not volume.is_staged:
             await _stage(run, index, adapt)
             await run.update(partial(update_volume, index=index, is_staged=True))
 
@@ -35,6 +36,10 @@ async def stage_volumes(run: OperationRun, adapt: AdaptTask = lambda task, _: ta
 async def _stage(run: OperationRun, index: int, adapt: AdaptTask) -> None:
     volumes = get_restore(run.operation).volumes
     volume, dump_index = volumes[index], len(volumes) + index
+    if volume.is_empty:
+        step = CreateStaging(OperationID=run.id, Index=index, Owner=volume.owner)
+        await run.step(volume.node_id, step, StepDone)
+        return
     if volume.load is None:
         await _fetch(run, index, index, volume.owner)
         return

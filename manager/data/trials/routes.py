@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from manager.data.core.locations import locate_data
+from manager.data.backups.core.members import locate_backup_source
 from manager.data.operations.audit import annotate_operations, annotate_request
 from manager.data.operations.queries import render_operation
 from manager.data.trials.core.start import start_trial
@@ -38,7 +38,7 @@ async def try_backup(env: ClusterEnv, volume: str) -> VolumeOperationStatus:
     """Start the trial of a volume. Errors: NotFound, Conflict, PermissionDenied."""
 
     def change(tx: Transaction) -> VolumeOperationStatus:
-        location = locate_data(tx, volume, env.rights)
+        location = locate_backup_source(tx, volume, env.rights)
         if env.rights is not UNRESTRICTED:
             env.rights.require("update", "claim", location.owner, volume)
         return render_operation(tx, start_trial(tx, location, new_object_id()))

@@ -18,6 +18,12 @@ from manager.orchestrator.claims.core.consumers import (
 )
 from manager.orchestrator.claims.core.discards import record_discard
 from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.claims.core.member_data import (
+    MemberData,
+    explain_no_clone,
+    find_claim_member,
+    list_member_data,
+)
 from manager.orchestrator.claims.core.placement import (
     describe_serving,
     find_serving_task,
@@ -35,6 +41,7 @@ from manager.state.objects.claim import Claim, claim_id, source_claim_id
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
+from manager.state.queries.replication import is_replication_group
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_ids import list_volume_claims
 from manager.state.queries.volume_operations import VolumeBusy, list_claim_operations
@@ -104,10 +111,22 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[st
             )
             if other.node_id == claim.node_id and other.id not in moved and not is_sibling:
                 queue.append(moved.setdefault(other.id, other))
+    if member := find_claim_member(tx, moved.values()):
+        _check_own_node(tx, member, node)
+        moved |= {claim.id: claim for claim in member.claims}
     warnings = [warning for claim in moved.values() for warning in _stop_claim_tasks(tx, claim)]
     for claim in moved.values():
         tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
     return warnings
+
+
+def _check_own_node(state: State, member: MemberData, node: Node) -> None:
+    for other in list_member_data(state, member.service):
+        if other.slot != member.slot and other.node_id == node.id:
+            raise Conflict(
+                f"{node.display_name} is the home of {other.name}, and two members of a "
+                "replication group would be lost together there: choose another node"
+            )
 
 
 async def release_claim(env: ClusterEnv, name: str) -> list[str]:
@@ -119,14 +138,28 @@ async def release_claim(env: ClusterEnv, name: str) -> list[str]:
 
     def change(tx: Transaction) -> list[str]:
         claims = _resolve_or_claim(tx, name, env.rights)
+        member = find_claim_member(tx, claims)
+        is_replicated = member is not None and get_replicas(member.service.spec) > 0
+        if member is not None and is_replicated:
+            _check_release(tx, member)
+            claims = member.claims
         warnings = [warning for claim in claims for warning in _stop_claim_tasks(tx, claim)]
         for claim in claims:
             tx.claims.remove(claim.id)
         for claim in claims:
-            _record_release(tx, claim)
+            _record_release(tx, claim, is_replicated=is_replicated)
         return warnings
 
     return await env.store.update(change)
+
+
+def _check_release(state: State, member: MemberData) -> None:
+    if reason := explain_no_clone(state, member.service, [member.slot]):
+        raise Conflict(
+            f"{member.name} may have the last copy of acknowledged writes, since {reason}. If its "
+            f"node is lost, `skep node recover {get_hostname(state, member.claims[0])}` shows the "
+            "choices; to start without any data, first remove the service"
+        )
 
 
 def resolve_claims(state: State, name: str, rights: Rights | Unrestricted) -> list[Claim]:
@@ -138,6 +171,7 @@ def resolve_claims(state: State, name: str, rights: Rights | Unrestricted) -> li
     if claims:
         return claims
     claims = [claim for claim in state.claims.by(source_name=name) if claim.node_id]
+    claims = claims or [c for c in state.claims.by(source=name) if find_claim_member(state, [c])]
     claims = [claim for claim in claims if _may_update(rights, claim.owner)] or claims[:1]
     if len(claims) > 1:
         raise Conflict(f"several claims are named {name}: name a slot instead, as SERVICE.SLOT")
@@ -149,6 +183,7 @@ def resolve_claims(state: State, name: str, rights: Rights | Unrestricted) -> li
 def render_claim(view: View, claim: Claim) -> ClaimStatus:
     """Return a claim with the state of its tasks."""
     state, reason = _get_source_state(view, claim) if claim.source else _get_slot_state(view, claim)
+    service = view.services.find(name=claim.service_name) if claim.service_name else None
     return ClaimStatus(
         Name=claim.name,
         Service=claim.service_name,
@@ -158,6 +193,7 @@ def render_claim(view: View, claim: Claim) -> ClaimStatus:
         Volumes=claim.volumes,
         State=state,
         Reason=reason,
+        IsMember=service is not None and is_replication_group(service.spec),
     )
 
 
@@ -199,7 +235,7 @@ def _resolve_or_claim(tx: Transaction, name: str, rights: Rights | Unrestricted)
     return [store_claim(tx, claim)]
 
 
-def _record_release(tx: Transaction, claim: Claim) -> None:
+def _record_release(tx: Transaction, claim: Claim, *, is_replicated: bool) -> None:
     """Store tombstones, so that the next deploy does not adopt the volumes just released."""
     if tx.schema < FIELDS[Claim]["source"]:
         return
@@ -209,7 +245,7 @@ def _record_release(tx: Transaction, claim: Claim) -> None:
             store_claim(tx, Claim(id=tombstone_id, owner=claim.owner, source=volume))
             # If the volume is within reach, the tasks may well start on it again.
             is_missing = has_volume(tx, claim.node_id, volume) is False
-            if is_missing or not is_up(tx.nodes.get(claim.node_id)):
+            if not is_replicated and (is_missing or not is_up(tx.nodes.get(claim.node_id))):
                 record_discard(tx, volume, claim.owner)
 
 

@@ -24,6 +24,7 @@ from manager.services.core.backup_settings import (
     select_own_mounts,
 )
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.replication import is_replication_group
 from manager.trust.core.checks import get_image
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import get_program_image, is_database
@@ -46,6 +47,8 @@ from skep.api.labels.table.backups import (
     BACKUP_TIMEZONE,
     BACKUPS,
 )
+from skep.api.labels.volume_use import is_member_state
+from skep.api.types.containers import Mount
 from skep.api.types.services import ServiceSpec
 
 LIVE_COPY_WARNING: Final = (
@@ -77,6 +80,7 @@ def check_backup_labels(spec: ServiceSpec) -> list[str]:
         except InvalidSpec as error:
             raise InvalidSpec(f"the volume at {mount.Target}: {error.reason}") from None
         applied = service_labels | labels if is_data_volume(mount) else labels
+        _check_member_volume(spec, mount, applied)
         if _asks_for_backups(applied) and not list_volume_names(spec, mount):
             raise InvalidSpec(
                 f"the volume at {mount.Target} cannot be backed up, because each task or node has "
@@ -101,6 +105,19 @@ def check_backup_labels(spec: ServiceSpec) -> list[str]:
             "backed up only if `skep volume homes` lists it"
         )
     return warnings
+
+
+def _check_member_volume(spec: ServiceSpec, mount: Mount, labels: Labels) -> None:
+    if is_member_state(mount) and _asks_for_backups(labels):
+        raise InvalidSpec(
+            f"the volume at {mount.Target} has a member's state, which no restore can use: remove "
+            "its backup labels"
+        )
+    if is_replication_group(spec) and BACKUP_STOP.read(labels):
+        raise BACKUP_STOP.error(
+            "each backup would stop the primary of the replication group: remove this label, and "
+            "use a dump or hooks"
+        )
 
 
 def _asks_for_backups(labels: Labels) -> bool:

@@ -10,6 +10,7 @@ from msgspec import Struct
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.owners import get_owner
 from manager.state.queries.mounts import SourceExpander, list_mounts
+from manager.state.queries.replication import is_replication_group
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.labels.backups import (
     COMMAND_LABELS,
@@ -112,6 +113,8 @@ def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[La
             )
             for slot, volume in _iter_image_volumes(state, spec)
         ]  # fmt: skip
+    if is_replication_group(spec):  # its data is backed up once, under the names of slot 1
+        mounts = [mount for mount in mounts if mount.slot <= 1]
     return [mount for mount in mounts if mount.mount_labels or mount.service_labels]
 
 
@@ -139,8 +142,8 @@ def _drop_commands(labels: Labels) -> dict[str, str]:
 
 def is_data_volume(mount: Mount) -> bool:
     """Return whether a service's own backup labels apply to a mount."""
-    is_cache = get_volume_use(mount) is VolumeUse.CACHE
-    return mount.Type == "volume" and not mount.ReadOnly and not is_cache
+    is_disposable = get_volume_use(mount) in (VolumeUse.CACHE, VolumeUse.MEMBER)
+    return mount.Type == "volume" and not mount.ReadOnly and not is_disposable
 
 
 def list_volume_names(spec: ServiceSpec, mount: Mount) -> list[tuple[int, str]]:

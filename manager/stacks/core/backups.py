@@ -7,12 +7,14 @@ from hashlib import sha256
 
 from msgspec.structs import replace
 
+from manager.data.backups.core.members import locate_backup_source
 from manager.data.backups.core.plan import build_backup
 from manager.data.backups.core.sets import SetMember, find_backup_set
 from manager.data.core.locations import UnknownVolume, locate_data
 from manager.data.operations.core.machine import find_conflict, start_operation
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.member_data import find_current_member, find_volume_member
 from manager.services.core.backup_mounts import iter_labelled_mounts
 from manager.services.core.backup_settings import (
     BackupSettings,
@@ -78,7 +80,7 @@ def _iter_startable(state: State, revision: StackRevision) -> Iterator[VolumeOpe
         operation_id, volume = _get_operation_id(revision, backup), backup.volume
         settings = select_settings(state, labelled, volume, revision.stack)
         try:
-            first = SetMember(settings, locate_data(state, volume, owner=settings.owner))
+            first = SetMember(settings, locate_backup_source(state, volume, owner=settings.owner))
             operation = build_backup(state, find_backup_set(state, first, labelled), operation_id)
         except SkepError as error:
             operation = VolumeOperation(
@@ -127,6 +129,9 @@ def list_failed_commands(state: State, revision: StackRevision) -> list[FailedTa
 
 def _may_exist(state: State, settings: BackupSettings) -> bool:
     """Return False for a volume that the deploy will create. In doubt, the backup must be tried."""
+    member = find_volume_member(state, settings.volume, settings.owner)
+    if member is not None and find_current_member(state, member.service):
+        return True
     try:
         location = locate_data(state, settings.volume, owner=settings.owner)
     except UnknownVolume:

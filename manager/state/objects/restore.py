@@ -54,6 +54,7 @@ class RestoredVolume(Struct, frozen=True, kw_only=True):
     repository:   the name of the repository's secret.
     may_replace:  the target node may have a volume of this name, which it then keeps as a copy.
     is_staged:    the staging volume has the complete data.
+    node_id:      in a replication group, the node that gets it; otherwise the target node does.
     """
 
     name: str
@@ -65,6 +66,25 @@ class RestoredVolume(Struct, frozen=True, kw_only=True):
     load: DumpLoad | None = None
     may_replace: bool = False
     is_staged: bool = False
+    node_id: str = ""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether it gets no data, because a member of a replication group clones into it."""
+        return bool(self.node_id) and self.snapshot is None and not self.copy
+
+
+class GroupRestore(Struct, frozen=True, kw_only=True):
+    """The members of a replication group that get new volumes.
+
+    homes:     the node of each of their claims after the switch, by the claim's id.
+    is_whole:  they form a new group; otherwise they clone from the other members.
+    """
+
+    service_id: str
+    slots: list[int]
+    homes: dict[str, str]
+    is_whole: bool
 
 
 class Restore(Struct, frozen=True, kw_only=True):
@@ -89,3 +109,4 @@ class Restore(Struct, frozen=True, kw_only=True):
     fallback: Fallback | None = None
     skips_rollback: bool = False
     is_blocked: bool = False
+    group: GroupRestore | None = None

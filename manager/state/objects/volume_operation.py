@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.meta import StoredObject
-from manager.state.objects.restore import Restore
+from manager.state.objects.restore import GroupRestore, Restore
 from manager.state.objects.trial import Trial
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
@@ -117,6 +117,22 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         """Whether the tasks of its claims may not run now."""
         holding = VolumeOperationPhase.STOPPING, VolumeOperationPhase.FINISHING
         return bool(self.claim_ids) and self.phase in holding
+
+    @property
+    def group(self) -> GroupRestore | None:
+        """The members of a replication group that a restore works on."""
+        return self.restore.group if self.restore else None
+
+    @property
+    def is_clone(self) -> bool:
+        """Whether it only lets members clone, while the rest of their group keeps the data."""
+        return self.group is not None and not self.group.is_whole
+
+    @property
+    def target_node_ids(self) -> list[str]:
+        """The nodes that get data. Only the restore of a replication group has several."""
+        homes = self.group.homes.values() if self.group else ()
+        return [*filter(None, dict.fromkeys([self.target_node_id, *homes]))]
 
     @property
     def backups(self) -> dict[str, BackupParameters]:

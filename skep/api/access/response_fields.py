@@ -325,7 +325,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "SnapshotSelection": classify("Stack Volume Scope Repository IDs"),
         "SnapshotStatus": classify("ID Time Volume Stack Scope Repository Cluster SetVolumes"),
         "SnapshotList": classify(Failures=MESSAGE),
-        "PlannedVolume": classify("Name Copy LoadedBy Replaces"),
+        "PlannedVolume": classify("Name Copy LoadedBy Node Replaces"),
         "RestorePlan": classify("Stack Node Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),
         "RecoveryPlan": classify("Nodes Undecided", Warnings=MESSAGE, Problems=MESSAGE),
     },

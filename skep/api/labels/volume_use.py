@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.check import check_names
+from skep.api.labels.replication import has_role_probe
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.replication import REPLICATION_PRIMARY
 from skep.api.labels.table.services import VOLUME_FROM_IMAGE, VOLUME_USE
 from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
@@ -25,6 +27,11 @@ def get_volume_use(mount: Mount) -> VolumeUse | None:
     return VOLUME_USE.find(_get_labels(mount))
 
 
+def is_member_state(mount: Mount) -> bool:
+    """Return whether a volume has the state of a group's member, which no restore can use."""
+    return get_volume_use(mount) is VolumeUse.MEMBER
+
+
 def check_volume_labels(spec: ServiceSpec) -> None:
     """Validate the label on each of a service's mounts. Errors: InvalidSpec."""
     for mount in _list_mounts(spec):
@@ -32,6 +39,11 @@ def check_volume_labels(spec: ServiceSpec) -> None:
             raise InvalidSpec(
                 f"label {VOLUME_USE} of the volume at {mount.Target}: write one of the values "
                 f"{', '.join(VolumeUse)}"
+            )
+        if is_member_state(mount) and not has_role_probe(spec.Labels):
+            raise InvalidSpec(
+                f"label {VOLUME_USE} of the volume at {mount.Target}: the value member needs a "
+                f"replication group, with the label {REPLICATION_PRIMARY}"
             )
 
 

@@ -46,6 +46,8 @@ class VolumeUse(StrEnum):
     """All nodes access the same remote storage."""
     SHARED = "shared"
     """The volume is pinned to a node, and several tasks may write to it, also of other stacks."""
+    MEMBER = "member"
+    """In a replication group, the state of one member, which is not part of the group's data."""
 
 
 class ClaimState(StrEnum):
@@ -64,6 +66,7 @@ class ClaimStatus(Struct, frozen=True, kw_only=True):
     Service:  for a volume or bind mount, the first service that mounted it.
     Slot:     0 if the service's slots share the volume or bind mount.
     Reason:   explains why the claim's tasks are not running, or notes that their node is down.
+    IsMember: `Service` is a replication group.
     """
 
     Name: str
@@ -74,6 +77,7 @@ class ClaimStatus(Struct, frozen=True, kw_only=True):
     Volumes: list[str] = field(default_factory=list)
     State: ClaimState
     Reason: str = ""
+    IsMember: bool = False
 
 
 def list_claimable_volumes(mounts: Iterable[Mount]) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from msgspec import Struct, field
+from msgspec import UNSET, Struct, UnsetType, field
 
 from skep.api.types.volume_operations import VolumeOperationStatus
 
@@ -107,12 +107,14 @@ class PlannedVolume(Struct, frozen=True, kw_only=True):
 
     LoadedBy:  the service whose one-off task loads the dump.
     Replaces:  the names of the nodes whose volume of this name becomes a kept copy.
+    Node:      in a replication group, the member's node. Without a source, the volume is emptied.
     """
 
     Name: str
     Snapshot: SnapshotStatus | None = None
     Copy: str = ""
     LoadedBy: str = ""
+    Node: str = ""
     Replaces: list[str] = field(default_factory=list)
 
 
@@ -138,6 +140,9 @@ class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
     To:         the node that gets the volumes; by default the managers choose for each group.
     Without:    the volumes and folders that are given up, so that services start without them.
+    Rebuild:    the replication groups that may lose writes to form anew, as `SERVICE`, or as
+                `SERVICE.SLOT` for the member whose data is kept.
+    Member:     instead of a node, the member `SERVICE.SLOT` that is to clone again.
     Force:      recover a node that is not known to be lost.
     UseCopies:  whether a copy that a move has left is taken if it is newer than the backups.
                 While this is null, a group with such a copy is refused. False also accepts
@@ -151,6 +156,8 @@ class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     Without: list[str] = field(default_factory=list)
     Force: bool = False
     UseCopies: bool | None = None
+    Rebuild: list[str] | UnsetType = UNSET
+    Member: str | UnsetType = UNSET
     DryRun: bool = False
 
 

@@ -245,6 +245,7 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
                           has begun, also if the step is interrupted.
     IsWarmUp:      only upload the data, so that the next backup of this operation is short.
     IsStopped:     fail if a running container can write to the volume.
+    MemberVolume:  in a replication group, the volume to read. The snapshot is named `Volume`.
     """
 
     OperationID: str
@@ -263,6 +264,12 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     IsStopped: bool = False
     SetID: str = ""
     SetVolumes: list[str] = field(default_factory=list)
+    MemberVolume: str = ""
+
+    @property
+    def source(self) -> str:
+        """The volume whose files are read."""
+        return self.MemberVolume or self.Volume
 
 
 class BackUpVolumes(Struct, frozen=True, kw_only=True, tag=True):

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Final
 
+from manager.data.backups.core.members import locate_backup_source
 from manager.data.backups.core.plan import build_backup
 from manager.data.backups.core.records import record_failure
 from manager.data.backups.core.schedule import (
@@ -15,7 +16,6 @@ from manager.data.backups.core.schedule import (
 )
 from manager.data.backups.core.sets import SetMember, find_backup_set
 from manager.data.core.groups import index_slots
-from manager.data.core.locations import locate_data
 from manager.data.operations.core.machine import find_conflict, start_operation
 from manager.data.repositories.core.access import load_repository
 from manager.data.repositories.core.queue import is_node_busy, list_working, select_users
@@ -48,10 +48,11 @@ def start_due_backups(
         if record is None or not 0 < compute_next_backup_ns(record) <= tx.now_ns:
             continue
         # A move or a restore may have the volume on two nodes, or on none.
-        if any(other.is_active for other in list_volume_operations(tx, *settings.volume_id)):
+        others = list_volume_operations(tx, *settings.volume_id)
+        if any(other.is_active and not other.is_clone for other in others):
             continue
         try:
-            location = locate_data(tx, settings.volume, owner=settings.owner)
+            location = locate_backup_source(tx, settings.volume, owner=settings.owner)
             if is_node_busy(tx, working, location.node_id, settings.owner):
                 continue
             index = index_slots(tx) if index is None else index

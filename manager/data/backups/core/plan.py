@@ -12,6 +12,7 @@ from manager.data.core.locations import DataLocation
 from manager.data.repositories.core.access import find_settings_repository
 from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.member_data import find_volume_member
 from manager.services.core.backup_admission import LIVE_COPY_WARNING, is_database_of
 from manager.services.core.backup_settings import BackupSettings
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
@@ -67,6 +68,11 @@ def _check_member(state: State, member: SetMember) -> str:
         find_stack_scope(state, owner) is not find_stack_scope(state, settings.owner)
     ):
         raise Conflict(f"another scope backs up a volume named {name}: use another name")
+    if settings.stops and (replica := find_volume_member(state, name, location.owner)):
+        raise Conflict(
+            f"{replica.consumer.name} is a replication group, which no backup stops: use a dump "
+            f"or hooks instead of {BACKUP_STOP}"
+        )
     if settings.stops and not location.claims:
         raise Conflict(
             f"the label {BACKUP_STOP} needs a volume with a home: run `skep volume adopt {name}`"

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from manager.data.core.groups import SlotIndex, find_group, list_written_together
 from manager.data.core.locations import DataLocation
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.member_data import find_volume_member
 from manager.services.core.backup_settings import BackupSettings, select_settings
 from manager.state.core.additions import FIELDS
 from manager.state.objects.node import node_volume_id
@@ -38,6 +40,13 @@ def find_backup_set(
     labelled:  the result of `list_backup_settings`.
     """
     state, members, home = state.unfiltered, [first], first.location
+    if replica := find_volume_member(state, home.name, home.owner):
+        others = (select_settings(state, labelled, n, home.owner) for n in replica.replicated)
+        return members + [
+            SetMember(settings, replace(home, name=settings.volume))
+            for settings in others
+            if settings.volume != home.name and settings.is_backed_up_with(first.settings)
+        ]
     if state.schema < FIELDS[VolumeOperation]["other_backups"] or not _may_join(state, first):
         return members
     group = find_group(state, home, index)

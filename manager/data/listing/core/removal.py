@@ -10,6 +10,7 @@ from manager.data.core.locations import UnknownVolume
 from manager.data.listing.core.rows import Answers, VolumeGroup, group_volumes
 from manager.data.listing.core.users import index_users
 from manager.orchestrator.claims.core.binding import store_claim
+from manager.orchestrator.claims.core.member_data import find_volume_member
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
@@ -103,6 +104,11 @@ def _find_group(view: View, answers: Answers, name: str, node_id: str) -> Volume
 
 
 def _check_unmounted(view: View, group: VolumeGroup) -> None:
+    if member := find_volume_member(view, group.name, group.owner):
+        raise Conflict(
+            f"the member {member.name} mounts {group.name}: first remove the service; or let it "
+            f"clone into empty volumes with `skep node recover --member {member.name}`"
+        )
     for service in index_users(view.unfiltered).get(group.name, ()):
         stack = get_owner(service)
         may_mount = group.claim is None and has_volume_access(view, stack, group.name, group.owner)

@@ -13,6 +13,7 @@ from manager.data.status.core.problems import list_backup_problems
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
 from manager.inventory.core.mounts import list_task_mounts
+from manager.orchestrator.claims.core.member_data import iter_all_members
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.reporting.search import to_natural_key
 from manager.state.core.query import View
@@ -126,13 +127,21 @@ def _add_volume(
 def render_rows(view: View, groups: Sequence[VolumeGroup], now_ns: int) -> list[ListedVolume]:
     """Return a row for each volume."""
     users = index_users(view)
-    return [_render_row(view, group, users, now_ns) for group in groups]
+    backup_names = {
+        (own, member.consumer.stack): name
+        for member in iter_all_members(view)
+        for name, own in member.replicated.items()
+    }
+    return [
+        _render_row(view, g, users, backup_names.get((g.name, g.owner), g.name), now_ns)
+        for g in groups
+    ]
 
 
 def _render_row(
-    view: View, group: VolumeGroup, users: ServicesByVolume, now_ns: int
+    view: View, group: VolumeGroup, users: ServicesByVolume, backup_name: str, now_ns: int
 ) -> ListedVolume:
-    record = find_backup_record(view, group.name, group.owner)
+    record = find_backup_record(view, backup_name, group.owner)
     backup = find_valid_backup(view, record)
     trial = record.trial if record and backup else None
     problems = list_backup_problems(view, record, now_ns) if record else []

@@ -16,6 +16,7 @@ swapped, it takes the same phases again to install the old data, and then fails.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -51,7 +52,7 @@ def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperat
     for backup in list_overlapping(tx, operation):
         notes = [*backup.notes, "a restore has cancelled this backup"]
         tx.volume_operations.update(replace(backup, is_cancelled=True, notes=notes))
-    node_ids = [operation.target_node_id, operation.source_node_id]
+    node_ids = [operation.target_node_id, operation.source_node_id, *operation.target_node_ids]
     cleanups = [Cleanup(node_id=node_id) for node_id in dict.fromkeys(node_ids) if node_id]
     # Nodes refuse a sequence below their last one, so it grows even if the time has stepped back.
     sequence = max(
@@ -89,7 +90,13 @@ def list_overlapping(state: State, operation: VolumeOperation) -> list[VolumeOpe
         if other.owner == operation.owner or node_ids & {other.source_node_id, other.target_node_id}
     ]
     others += [other for id_ in operation.claim_ids for other in operations.by(claim=id_)]
+    others = [other for other in others if not _is_backup_beside_clone(operation, other)]
     return [*{other.id: other for other in others if other.is_active}.values()]
+
+
+def _is_backup_beside_clone(*pair: VolumeOperation) -> bool:
+    """Return whether two operations share only a name: a group's backup reads another member."""
+    return any(one.is_clone for one in pair) and any(one.kind is Kind.BACKUP for one in pair)
 
 
 def stop_tasks(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
@@ -108,6 +115,8 @@ def switch_claims(tx: Transaction, operation: VolumeOperation) -> VolumeOperatio
     source_id, target_id = operation.source_node_id, operation.target_node_id
     if not target_id:
         return replace(operation, phase=Phase.STARTING)
+    if operation.group is not None:
+        return _switch_members(tx, operation, operation.group.homes)
     if (target := tx.nodes.get(target_id)) is None:
         raise Conflict("the target node was removed from the swarm")
     for claim in filter(None, map(tx.claims.get, operation.claim_ids)):
@@ -115,6 +124,21 @@ def switch_claims(tx: Transaction, operation: VolumeOperation) -> VolumeOperatio
     cleanups = [c for c in operation.cleanups if not (c.volume and c.node_id == target_id)]
     if source_id not in ("", target_id):
         cleanups += [Cleanup(node_id=source_id, volume=name) for name in operation.volumes]
+    return replace(operation, phase=Phase.STARTING, cleanups=[*dict.fromkeys(cleanups)])
+
+
+def _switch_members(
+    tx: Transaction, operation: VolumeOperation, homes: Mapping[str, str]
+) -> VolumeOperation:
+    cleanups = [cleanup for cleanup in operation.cleanups if not cleanup.volume]
+    for claim in filter(None, map(tx.claims.get, homes)):
+        if claim.node_id == homes[claim.id]:
+            continue
+        if (home := tx.nodes.get(homes[claim.id])) is None:
+            raise Conflict(f"the new node of {claim.name} was removed from the swarm")
+        tx.claims.update(replace(claim, node_id=home.id, hostname=home.description.Hostname))
+        names = (name for name in claim.sources if name in operation.volumes)
+        cleanups += [Cleanup(node_id=claim.node_id, volume=name) for name in names]
     return replace(operation, phase=Phase.STARTING, cleanups=[*dict.fromkeys(cleanups)])
 
 
@@ -153,8 +177,8 @@ def is_installing(operation: VolumeOperation) -> bool:
 def may_cancel(state: State, operation: VolumeOperation) -> bool:
     """Return whether an active operation can be cancelled: not while a node installs its data."""
     is_blocked = operation.restore is not None and operation.restore.is_blocked
-    target = state.unfiltered.nodes.get(operation.target_node_id)
-    return not is_installing(operation) or is_blocked or not is_up(target)
+    targets = map(state.unfiltered.nodes.get, operation.target_node_ids)
+    return not is_installing(operation) or is_blocked or not all(map(is_up, targets))
 
 
 def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOperation:
@@ -177,8 +201,9 @@ def build_kept_name(
     is_undo:  the operation has ended, so the target's copy is the one that it has installed.
     """
     if operation.rollback_cause:
-        kind = CopyKind.FAILED if node_id == operation.source_node_id else CopyKind.REPLACED
-    elif node_id == operation.target_node_id:
+        has_failed = operation.group or node_id == operation.source_node_id
+        kind = CopyKind.FAILED if has_failed else CopyKind.REPLACED
+    elif node_id in operation.target_node_ids:
         kind = CopyKind.UNUSED if is_undo else CopyKind.REPLACED
     elif operation.restore is None:
         kind = CopyKind.MOVED

@@ -20,6 +20,7 @@ from manager.data.restores.core.volumes import (
     find_location,
 )
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.member_data import find_volume_member
 from manager.state.core.tables import NODES
 from manager.state.objects.node import NodeVolume
 from manager.state.queries.compatibility import is_change_disabled
@@ -83,6 +84,7 @@ def choose_members(
         f"{name} keeps its present data, which may not match the restored {first.location.name}"
         for name in list_written_together(state, group, first.location.name)
         if name not in names and find_backup_record(state, name, first.location.owner)
+        if not find_volume_member(state, name, first.location.owner)
     ]
     return members, warnings
 

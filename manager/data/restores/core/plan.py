@@ -13,6 +13,11 @@ from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict
 from manager.data.restores.core.doubts import check_doubts
+from manager.data.restores.core.group_restore import (
+    check_no_members,
+    find_restored_member,
+    plan_group_restore,
+)
 from manager.data.restores.core.members import RestoreMember, choose_members
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.start import start_restore
@@ -83,7 +88,11 @@ def plan_restore(
 
     Errors:  NotFound, InvalidArgument, Conflict, PermissionDenied.
     """
+    replica = find_restored_member(tx, rights, request)
     members, warnings = choose_members(tx, rights, request, snapshots)
+    if replica is not None:
+        plan = plan_group_restore(tx, request, replica, members, operation_id)
+        return replace(plan, Warnings=[*warnings, *plan.Warnings])
     group, volumes = _find_common_group(tx, members), []
     for member in members:
         name, owner = member.location.name, member.location.owner
@@ -102,6 +111,7 @@ def plan_restore(
         skips_rollback=request.NoRollback and tx.schema >= FIELDS[Restore]["skips_rollback"],
     )
     check_doubts(tx, request, restore)
+    check_no_members(tx, restore)
     names = [volume.name for volume in volumes]
     plan = start_restore(tx, operation_id, restore, _narrow(group, names), node)
     return replace(plan, Warnings=[*warnings, *plan.Warnings])

@@ -8,7 +8,7 @@ from manager.data.operations.core.tasks import list_tasks
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.core.transaction import Transaction
-from manager.state.objects.restore import Restore
+from manager.state.objects.restore import GroupRestore, Restore
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import is_down_but_serving
 from manager.state.queries.targets import is_live_task
@@ -34,6 +34,11 @@ def update_volume(
 def check_source(state: State, operation: VolumeOperation) -> None:
     """Give up if the old node has come back, or cannot stop its tasks. Errors: Conflict."""
     restore, source = get_restore(operation), state.nodes.get(operation.source_node_id)
+    if restore.group is not None:
+        # Once a survivor's volumes are replaced, the old group cannot go on.
+        if restore.is_source_lost and not operation.is_irreversible:
+            _check_lost_members(state, restore.group)
+        return
     if restore.is_source_lost and not is_gone(source):
         raise Conflict(
             f"{restore.recovered_node} has come back, so the services go on there, with data that "
@@ -49,6 +54,12 @@ def check_source(state: State, operation: VolumeOperation) -> None:
                 f"{source.display_name} is down, but {task.slot_name} still runs there, on the old "
                 "data: start that node's daemon, and repeat the restore"
             )
+
+
+def _check_lost_members(state: State, group: GroupRestore) -> None:
+    for claim in filter(None, map(state.claims.get, group.homes)):
+        if claim.node_id != group.homes[claim.id] and not is_gone(state.nodes.get(claim.node_id)):
+            raise Conflict(f"{claim.hostname} has come back, so its member goes on there")
 
 
 def settle_claims(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:

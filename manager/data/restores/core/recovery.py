@@ -192,7 +192,7 @@ def _choose_volumes(
         owner = next((c.owner for c in group.claims if source in c.sources), request.owner)
         stored, warnings, lack = None, list[str](), ""
         try:
-            choice = _choose_backup(state, request, source, owner, snapshots)
+            choice = choose_backup(state, request, source, owner, snapshots)
             stored, warnings = choice.stored, choice.warnings
         except NoSuchSnapshot as error:
             lack = error.message if snapshots else f"{describe_data(source)} has no backup"
@@ -234,7 +234,7 @@ def _offer_copy(
     )
 
 
-def _choose_backup(
+def choose_backup(
     state: State,
     request: GroupRequest,
     volume: str,

@@ -23,20 +23,25 @@ from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.restart import is_finished
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
-from manager.state.objects.restore import Fallback, Restore, RestoredVolume
+from manager.state.objects.restore import Fallback, GroupRestore, Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
+from manager.state.queries.replication import find_primary, is_replication_group, list_members
 from skep.api.types.tasks import TaskState
 
 
 def record_fallback(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
     """Store what a rollback needs to know of the time before the tasks stop."""
     restore, source_id = get_restore(operation), operation.source_node_id
-    is_lost = restore.recovered_node or source_id not in tx.nodes
+    is_lost = restore.recovered_node or source_id not in tx.nodes or operation.is_clone
     if is_lost or operation.rollback_cause or tx.schema < FIELDS[Restore]["fallback"]:
         return operation
     fallback = Fallback(
-        volumes=[v for v in operation.volumes if has_volume(tx, source_id, v) is not False],
+        volumes=[
+            v.name
+            for v in restore.volumes
+            if has_volume(tx, v.node_id or source_id, v.name) is not False
+        ],
         broken_slots=list_broken_slots(tx, operation, tx.now_ns),
         points=read_points(tx, operation),
     )
@@ -69,11 +74,14 @@ def roll_back(
             labels=volume.labels,
             copy=build_kept_name(operation, volume.name, operation.source_node_id),
             may_replace=True,
+            node_id=volume.node_id,
         )
         for volume in restore.volumes
         if volume.name in names
     ]
-    restore = Restore(volumes=volumes, fallback=replace(restore.fallback, volumes=[]))
+    restore = Restore(
+        volumes=volumes, fallback=replace(restore.fallback, volumes=[]), group=restore.group
+    )
     operation = replace(begin_rollback(operation, cause), restore=restore)
     # Until the old data is back, a recovery must ask which data the user wants.
     record_points(tx, operation)
@@ -105,15 +113,28 @@ def settle_rollback(tx: Transaction, operation: VolumeOperation) -> None:
 def _explain_no_rollback(tx: Transaction, operation: VolumeOperation, fallback: Fallback) -> str:
     if get_restore(operation).skips_rollback:
         return "--no-rollback asks for that"
-    for node_id in (operation.target_node_id, operation.source_node_id):
+    for node_id in (*operation.target_node_ids, operation.source_node_id):
         if not is_up(tx.nodes.get(node_id)):
             return f"{get_node_name(tx, node_id)} is down"
     is_whole = fallback.volumes == operation.volumes
-    if not is_whole and operation.source_node_id != operation.target_node_id:
+    if not is_whole and (operation.group or operation.source_node_id != operation.target_node_id):
         return "some of the volumes had no data before"
+    if operation.group is not None:
+        return _explain_no_group_rollback(tx, operation.group, fallback)
     if (
         fallback.broken_slots
         and not assess_start(tx, operation, tx.now_ns, fallback.broken_slots).reason
     ):
         return f"{', '.join(fallback.broken_slots)} did not work on the old data either"
     return ""
+
+
+def _explain_no_group_rollback(state: State, group: GroupRestore, fallback: Fallback) -> str:
+    service = state.services.get(group.service_id)
+    if service is None or service.is_removed or not is_replication_group(service.spec):
+        return "its service has changed"
+    members = list_members(state, service)
+    if find_primary(members) and any(member.is_synced for member in members):
+        return "the group works on it, and may have acknowledged writes"
+    is_broken = len(fallback.broken_slots) >= len(group.slots)
+    return "no member worked on the old data either" if is_broken else ""

@@ -20,6 +20,7 @@ from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.secret_versions import get_current_since_ns, get_original_name
+from skep.api.errors import Conflict
 from skep.api.types.restores import PlannedVolume, RestorePlan
 from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.times import from_api_time
@@ -32,6 +33,12 @@ def start_restore(
 
     The claims come first, because only a claim's tasks can be stopped, and kept from starting.
     """
+    if not group.slots and (member := next((c for c in group.claims if c.last_role), None)):
+        raise Conflict(
+            f"{member.name} was a member of a replication group, whose other members would undo "
+            f"the restore: first deploy {member.service_name} again, or delete the volumes of all "
+            "members with `skep volume rm`"
+        )
     home = tx.nodes.get(group.node_id) or target
     new_claims = [
         store_claim(tx, build_new_claim(volume, group, home))
@@ -77,10 +84,11 @@ def _describe_volume(
         Name=volume.name,
         Snapshot=render_snapshot(stored, now_ns) if stored else None,
         Copy=volume.copy,
+        Node=volume.node_id and get_node_name(state, volume.node_id),
         LoadedBy=loader.spec.Name if loader else "",
         Replaces=[
             get_node_name(state, node_id)
-            for node_id in dict.fromkeys((operation.source_node_id, operation.target_node_id))
+            for node_id in dict.fromkeys((operation.source_node_id, *operation.target_node_ids))
             if node_volume_id(node_id, volume.name) in state.node_volumes
         ],
     )

@@ -8,6 +8,7 @@ from typing import Final
 from manager.data.core.copies import CopyKind
 from manager.data.core.groups import is_slot_mounting
 from manager.data.status.core.problems import get_subject, is_stuck, list_problems
+from manager.orchestrator.claims.core.member_data import iter_all_members
 from manager.reporting.finding import join_names
 from manager.services.core.backup_mounts import iter_labelled_mounts
 from manager.services.core.backup_settings import group_by_volume, merge_labels, select_own_mounts
@@ -92,7 +93,13 @@ def _list_unprotected(view: View) -> list[str]:
         for volume, mounts in groups.items()
         if BACKUP_SCHEDULE.is_set(merge_labels(select_own_mounts(whole, volume, mounts)))
     }
-    return [*{volume.name for volume in volumes - scheduled}]
+    replicas = {
+        VolumeID(name, member.consumer.stack)
+        for member in iter_all_members(view)
+        for name in member.volumes
+        if name not in member.replicated
+    }
+    return [*{volume.name for volume in volumes - scheduled - replicas}]
 
 
 def _is_mounted(view: View, claim: Claim, name: str) -> bool:

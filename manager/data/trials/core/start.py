@@ -6,7 +6,8 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from manager.data.core.locations import DataLocation, locate_data
+from manager.data.backups.core.members import locate_backup_source
+from manager.data.core.locations import DataLocation
 from manager.data.operations.core.machine import start_operation
 from manager.data.restores.core.progress import get_restore
 from manager.data.trials.core.plan import build_trial, explain_interruption, list_trials
@@ -63,7 +64,9 @@ def start_due_trial(tx: Transaction, settings: BackupSettings, operation_id: str
     if record is None or not _is_ready(tx, settings, tx.now_ns):
         return
     try:
-        trial = build_trial(tx, locate_data(tx, record.volume, owner=record.owner), operation_id)
+        trial = build_trial(
+            tx, locate_backup_source(tx, record.volume, owner=record.owner), operation_id
+        )
     except SkepError as error:
         record_obstacle(tx, record, error.message)
         return

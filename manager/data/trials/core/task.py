@@ -24,10 +24,12 @@ from manager.state.objects.task import OneOff, Task
 from manager.state.objects.trial import TrialReplica
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.replication import is_replication_group
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.scopes import get_short_name
 from skep.api.labels.table.privileges import PRIVILEGES, SOCKETS
 from skep.api.labels.table.services import Condition
+from skep.api.labels.volume_use import is_member_state
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.containers import Mount
 from skep.api.types.resources import Limit, ResourceRequirements
@@ -51,6 +53,8 @@ def describe_replica(state: State, service: Service, slot: int) -> VolumeConsume
 def needs_surroundings(state: State, replica: VolumeConsumer, restored: Collection[str]) -> bool:
     """Return whether a service uses more than a trial offers: other services, data or the host."""
     spec = replica.spec
+    own = filter(is_member_state, list_mounts(spec.TaskTemplate))
+    restored = {*restored, *(name for mount in own for _, name in list_volume_names(spec, mount))}
     return (
         _depends_on_server(state, spec)
         or any(name.startswith(_HOST_LABELS) for name in spec.Labels)
@@ -92,6 +96,8 @@ def build_trial_task(
     # A health check or a query may call the service by its name.
     own_names = " ".join(["127.0.0.1", *dict.fromkeys(filter(None, names))])
     container = replace(container, Mounts=mounts, Hosts=[own_names, *container.Hosts])
+    if is_replication_group(service.spec):  # tells the member not to wait for the others
+        container = replace(container, Env=[*container.Env, "SKEP_TRIAL=1"])
     task = replace(
         task,
         spec=replace(task.spec, ContainerSpec=container, LogDriver=READABLE_LOG),

@@ -28,6 +28,7 @@ from manager.orchestrator.claims.core.groups import (
     list_free_nodes,
     needs_own_node,
 )
+from manager.orchestrator.claims.core.member_data import find_claim_member
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.orchestrator.claims.core.same_node import (
     LEAVE_HINT,
@@ -50,6 +51,7 @@ from manager.state.queries.node_status import (
     is_lost,
     is_up,
 )
+from manager.state.queries.replication import is_replication_group
 from manager.state.queries.targets import is_live_task, is_target
 from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
 from manager.state.queries.volume_operations import find_hold
@@ -152,6 +154,9 @@ def _explain_pinned(
     message = f"waits for {data} on {get_hostname(state, claim)}, which {cause}"
     if serving := _find_serving_claim_task(state, node, pin):
         return f"{message}, {describe_serving(serving)}"
+    if is_replication_group(consumer.spec):
+        is_brief = node is not None and is_expected_to_reconnect(node)
+        return message if is_brief else f"{message}: {_suggest_for_member(state, node, claim)}"
     claims = pin.claims
     if consumer.has_auto_claims and not all(mount.is_per_slot for mount in consumer.mounts):
         group_claims = list_group_claims(state, list_colocation_group(state, consumer))
@@ -173,17 +178,32 @@ def _explain_pinned(
     return message if is_unchanged else f"{message}: {suggest_remedy(state, node, claims)}"
 
 
+def _suggest_for_member(state: State, node: Node | None, claim: Claim) -> str:
+    """Return advice for a member of a replication group, which needs no backup to go on."""
+    recovery = f"replace the member with `skep node recover {get_hostname(state, claim)}`"
+    if node is None:
+        return recovery
+    if has_disk_fault(node):
+        return f"{_suggest_repair(node)}; or switch the node off, and {recovery}"
+    move = f"use `skep volume move {next(iter(claim.sources), 'VOLUME')} NODE`"
+    return f"{_suggest_repair(node)}; or {move if is_up(node) else recovery}"
+
+
+def _suggest_repair(node: Node) -> str:
+    if node.spec.Availability != NodeAvailability.ACTIVE:
+        return f"use `skep node activate {node.display_name}`"
+    if has_disk_fault(node):
+        return "repair the disk"
+    if node.status.State != NodeState.READY:
+        return "bring the node back"
+    return "make room on the node, or change the service's placement"
+
+
 def suggest_remedy(state: State, node: Node, claims: Sequence[Claim]) -> str:
     """Return advice on how to get the tasks of these claims running again."""
-    names = " ".join(claim.name for claim in claims)
-    if node.spec.Availability != NodeAvailability.ACTIVE:
-        first = f"use `skep node activate {node.display_name}`"
-    elif has_disk_fault(node):
-        first = "repair the disk"
-    elif node.status.State != NodeState.READY:
-        first = "bring the node back"
-    else:
-        first = "make room on the node, or change the service's placement"
+    if find_claim_member(state, claims):
+        return _suggest_for_member(state, node, claims[0])
+    first, names = _suggest_repair(node), " ".join(claim.name for claim in claims)
     volumes = [source for claim in claims for source in claim.volumes]
     if not volumes or any(source.startswith("/") for source in volumes):
         second = f"copy the data to NODE, and use `skep volume set-home {names} NODE`"

@@ -318,7 +318,8 @@ VOLUME_USE: Final = Label(
     ),
     is_raw=True,
     help="How a service uses the volume: each node may have its own copy (`cache`), all nodes "
-    "see the same data (`remote`), or several tasks and stacks may write to it (`shared`).",
+    "see the same data (`remote`), several tasks and stacks may write to it (`shared`), or "
+    "it has the state of a replication group's member, and is never backed up (`member`).",
 )
 SHARED_FOLDERS: Final = Label(
     name="skep.shared-folders",

@@ -7,6 +7,8 @@ import time
 from functools import partial
 from typing import Final
 
+from msgspec import UNSET
+
 from skep.api.errors import Conflict
 from skep.api.types.restores import RESPONSE_TIMEOUT_S, RecoveryPlan, RecoveryRequest
 from skep.client.command import Command, UsageError
@@ -53,6 +55,19 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         help="take the backups, even if a move has left a newer copy, their data was replaced "
         "or given up, or they have shrunk or failed a trial",
     )
+    parser.add_argument(
+        "--rebuild",
+        action="append",
+        metavar="SERVICE[.SLOT]",
+        help="form a replication group anew that has lost most of its members: from the member "
+        "that is left, or from the backups. This can lose acknowledged writes; may be repeated",
+    )
+    parser.add_argument(
+        "--member",
+        metavar="SERVICE.SLOT",
+        help="instead of a node, recover a member of a replication group that cannot catch up: "
+        "it clones into empty volumes",
+    )
     add_repository_flag(parser)
     parser.add_argument(
         "--force",
@@ -65,11 +80,15 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _recover(args: argparse.Namespace) -> ExitCode:
-    if bool(args.node) == args.all:
+    if not args.member and bool(args.node) == args.all:
         raise UsageError("name either the lost node, or --all")
     api = connect(args)
     is_quiet = args.quiet or args.detach
-    is_paused = args.all and not args.dry_run and replace_former_nodes(api, is_quiet=is_quiet)
+    is_paused = (
+        args.all
+        and not (args.dry_run or args.member)
+        and replace_former_nodes(api, is_quiet=is_quiet)
+    )
     plan = _start(args, api)
     for group in plan.Groups:
         print_plan(args, group)
@@ -103,6 +122,8 @@ def _start(args: argparse.Namespace, api: ApiClient) -> RecoveryPlan:
         Without=args.without,
         Force=args.force,
         UseCopies=args.use_copies,
+        Rebuild=args.rebuild or UNSET,
+        Member=args.member or UNSET,
         DryRun=args.dry_run,
     )
     deadline_s, shown = time.monotonic() + (args.timeout or _DECISION_TIMEOUT_S), ""
@@ -127,6 +148,8 @@ RECOVER = Command(
     description="Restore all volumes of a lost node on other nodes, from their newest backups, and "
     "start their services there. Prints how old each volume's data is. A service whose data has no "
     "backup is not started, and the command then exits with 1. It can be repeated at any time.\n\n"
+    "A member of a replication group gets empty volumes on a free node, and clones from the "
+    "other members.\n\n"
     "If the node returns, its old tasks stop, and its volumes are kept as copies.",
     examples=(
         "skep node recover node2 --dry-run",

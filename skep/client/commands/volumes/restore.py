@@ -68,13 +68,19 @@ def follow_restores(
 def _format_plan(plan: RestorePlan, *, is_dry_run: bool) -> Iterator[str]:
     verb = "would restore" if is_dry_run else "restoring"
     for volume in plan.Volumes:
-        yield f"{verb} {volume.Name} on {plan.Node} from {_format_source(volume)}"
+        if volume.Node and not (volume.Snapshot or volume.Copy):
+            action = "would create" if is_dry_run else "creating"
+            yield f"{action} an empty {volume.Name} on {volume.Node}, which its member fills"
+        else:
+            node = volume.Node or plan.Node
+            yield f"{verb} {volume.Name} on {node} from {_format_source(volume)}"
         if is_dry_run and volume.LoadedBy:
             yield f"  a one-off task of {volume.LoadedBy} would load the dump"
         if is_dry_run and volume.Replaces:
             yield f"  the present data on {' and '.join(volume.Replaces)} would be kept as a copy"
     if is_dry_run and plan.Services and not plan.Problems:
-        yield f"  {', '.join(plan.Services)} would start again on {plan.Node}"
+        nodes = sorted({plan.Node, *(volume.Node for volume in plan.Volumes if volume.Node)})
+        yield f"  {', '.join(plan.Services)} would start again on {', '.join(nodes)}"
 
 
 def _format_source(volume: PlannedVolume) -> str:

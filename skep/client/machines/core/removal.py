@@ -54,6 +54,7 @@ def plan_removal(
         problems += _check_last_node(targets, options)
     elif leaving_ids:
         problems += _check_quorum(cluster.nodes, leaving_ids)
+        problems += _check_groups(cluster, leaving_ids)
         warnings += _warn_about_managers(cluster.nodes, leaving_ids)
         warnings += _warn_about_addresses(cluster, leaving_ids)
         risks += _list_service_risks(cluster, leaving_ids)
@@ -188,13 +189,49 @@ def _removes_manager(nodes: Sequence[Node], leaving_ids: set[str]) -> bool:
     return any(is_manager(node) for node in nodes if node.ID in leaving_ids)
 
 
+def _is_member_slot(claim: ClaimStatus) -> bool:
+    is_slot = claim.Name == f"{claim.Service}.{claim.Slot}"
+    return claim.IsMember and is_slot and claim.State is not ClaimState.UNUSED
+
+
+def _check_groups(cluster: ClusterState, leaving_ids: set[str]) -> Iterator[str]:
+    """Refuse to take running members from a replication group that has too few without them."""
+    members = [*filter(_is_member_slot, cluster.claims)]
+    running = [claim for claim in members if claim.State is ClaimState.RUNNING]
+    lost = [claim for claim in list_remaining_claims(cluster, leaving_ids) if claim in running]
+    for name in sorted({claim.Service for claim in lost}):
+        count = sum(claim.Service == name for claim in members)
+        left = sum(claim.Service == name and claim not in lost for claim in running)
+        if 2 * left < count:
+            yield (
+                f"{name} would keep {left} of its {count} members, and could lose acknowledged "
+                "writes: first add nodes and recover its missing members, or remove the service"
+            )
+
+
+def _describe_member_loss(claim: ClaimStatus, is_ready: bool) -> str:
+    remedy = (
+        "first add a node for it with `skep node add`"
+        if is_ready
+        else f"`skep node recover {claim.Hostname}` replaces it on a free node"
+    )
+    return (
+        f"{claim.Service} loses its member {claim.Name} on {claim.Hostname}, and may not survive "
+        f"another loss: {remedy}"
+    )
+
+
 def _list_service_risks(cluster: ClusterState, leaving_ids: set[str]) -> Iterator[str]:
     if cluster.move_error:
         yield cluster.move_error
     explained = {name for move in cluster.moves for name in move.Services}
     states = {node.ID: node.Status.State for node in cluster.nodes}
     for claim in list_remaining_claims(cluster, leaving_ids):
-        if claim.State is not ClaimState.UNUSED:
+        if claim.IsMember:
+            explained.add(claim.Service)
+            if _is_member_slot(claim):
+                yield _describe_member_loss(claim, states[claim.NodeID] == NodeState.READY)
+        elif claim.State is not ClaimState.UNUSED:
             explained.add(claim.Service)
             remedy = (
                 f"copy it to another node, and run `skep volume set-home {claim.Name} NODE`"

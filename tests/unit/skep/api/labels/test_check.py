@@ -151,7 +151,7 @@ def test_unmet_requirement_is_refused_unless_the_object_has_that_fault():
 
 def test_invalid_value_on_a_volume_only_causes_a_warning():
     assert check_labels({"skep.volume": "x"}, LabelScope.VOLUME) == [
-        "label skep.volume: write cache, remote or shared, not 'x'"
+        "label skep.volume: write cache, remote, shared or member, not 'x'"
     ]
 
 

@@ -150,7 +150,7 @@ def test_same_label_may_have_another_spelling(folder: Folder) -> None:
 def test_use_of_a_volume_has_one_spelling_as_under_labels(folder: Folder) -> None:
     error = folder.load_error(stack_file() + "volumes: {data: {x-skep: {volume: Cache}}}\n")
 
-    assert error.endswith("x-skep.volume: invalid value: write cache, remote or shared")
+    assert error.endswith("x-skep.volume: invalid value: write cache, remote, shared or member")
 
 
 def test_same_label_with_another_value_is_an_error(folder: Folder) -> None:
