@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import resource
+import select
 import signal
 import socket
 import subprocess
@@ -16,7 +17,7 @@ import pytest
 
 from tests.integration.node.conftest import new_node
 from tests.integration.node.node import Node
-from tests.support.waiting import wait_until
+from tests.support.waiting import wait_for_process, wait_until
 
 # systemd passes sockets from descriptor 3 on, and names the receiver (sd_listen_fds(3)).
 _ACTIVATE = """
@@ -61,15 +62,12 @@ def test_sd_notify_reports_ready_reloading_and_stopping(
 
 
 @pytest.mark.parametrize("address", ["fd://api", "unix://{path}"])
-def test_socket_activation_serves_early_connections(
-    node: Node, tmp_path: Path, address: str
-) -> None:
+def test_socket_activation_serves_early_connections(node: Node, address: str) -> None:
     """A client that connects before the daemon runs gets its response after the start."""
-    path = tmp_path / "api.sock"
+    path = node.socket
     with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as client:
         listener.bind(str(path))
         listener.listen()
-        client.settimeout(30)
         client.connect(str(path))
         client.sendall(b"GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         arguments = [*node.command[4:]]
@@ -77,9 +75,12 @@ def test_socket_activation_serves_early_connections(
         with node.log.open("ab") as log:
             node.process = subprocess.Popen(
                 [sys.executable, "-c", _ACTIVATE, str(listener.fileno()), *arguments],
-                pass_fds=[listener.fileno()], stdout=log, stderr=log,
+                pass_fds=[listener.fileno()], stdout=log, stderr=log, start_new_session=True,
             )  # fmt: skip
 
+        wait_for_process(
+            node.process.pid, lambda: select.select([client], [], [], 0)[0], "the response", 30
+        )
         assert client.recv(4096).startswith(b"HTTP/1.1 200 ")
 
     node.process.send_signal(signal.SIGTERM)
@@ -91,7 +92,9 @@ def test_fd_address_without_a_passed_socket_is_an_error(node: Node) -> None:
     arguments = [*node.command]
     arguments[arguments.index(node.url)] = "fd://"
 
-    result = subprocess.run(arguments, capture_output=True, timeout=30, check=False, text=True)
+    result = subprocess.run(
+        arguments, capture_output=True, timeout=30, check=False, text=True, start_new_session=True
+    )
 
     assert result.returncode != 0
     assert "no such socket was passed by systemd" in result.stderr + result.stdout
