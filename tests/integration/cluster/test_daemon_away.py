@@ -11,7 +11,7 @@ import signal
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
@@ -38,6 +38,10 @@ from tests.support.waiting import wait_until
 pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
 
 HEARTBEAT = "60s"  # no task is replaced
+
+# A daemon that dies between reading a query and answering it loses that query. Real resolvers ask
+# again, but these tests must notice any other loss. So they kill and freeze it between lookups.
+between_lookups = threading.Lock()
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +71,9 @@ def steady_lookups(namespace: Path) -> Iterator[list[tuple[int, int]]]:
 
     def look_up() -> None:
         while not stop.wait(0.02):
-            results.append((len(resolve(namespace, "web")), len(resolve(namespace, "tasks.web"))))
+            with between_lookups:
+                service, tasks = resolve(namespace, "web"), resolve(namespace, "tasks.web")
+            results.append((len(service), len(tasks)))
 
     with ThreadPoolExecutor(1) as pool:
         lookups = pool.submit(look_up)
@@ -99,7 +105,8 @@ def test_names_resolve_while_the_daemon_is_away(swarm: Cluster, client: Path, fa
 
     with steady_lookups(client) as results:
         wait_for_more(results)
-        getattr(worker, fault)()
+        with nullcontext() if fault == "stop" else between_lookups:
+            getattr(worker, fault)()
         wait_for_more(results)
         worker.thaw() if fault == "freeze" else worker.start()
         wait_until_daemon_answers_names(worker)
@@ -121,7 +128,8 @@ def test_daemon_in_a_new_mount_namespace_recovers_the_namespaces(
     unshare = ["unshare", "--mount", "sh", "-c", _UNMOUNT, "-", str(worker.root / "exec")]
 
     with steady_requests(Connection(client, address, 80)) as tally, steady_lookups(client) as names:
-        worker.crash()
+        with between_lookups:
+            worker.crash()
         with monkeypatch.context() as patch:
             patch.setattr(Host, "daemon", [*unshare, *worker.daemon])
             worker.start()
@@ -129,7 +137,8 @@ def test_daemon_in_a_new_mount_namespace_recovers_the_namespaces(
         wait_until(lambda: get_health(host_netns(swarm[0]), worker) == (200, 1), "health")
         wait_for_more_responses([tally])
         log = worker.log.read_text()[log_size:]
-        worker.crash()
+        with between_lookups:
+            worker.crash()
         worker.start()
 
     assert (set(names), tally.failures) == ({(1, 2)}, [])
@@ -209,7 +218,8 @@ def test_restarted_daemon_works_without_managers_and_leaves_nothing(
 
     with steady_requests(Connection(client, address, 80)) as tally:
         with steady_lookups(client) as results:
-            worker.crash()
+            with between_lookups:
+                worker.crash()
             worker.start()
             wait_until(lambda: get_health(host_netns(manager), worker) == (200, 1), "health")
             wait_for_more(results)
