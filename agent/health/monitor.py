@@ -88,6 +88,7 @@ class HealthMonitor:
         self.jitter_s = 0.0
         self.get_link_mtu: Callable[[], int] = lambda: 0
         self.list_task_problems: Callable[[], Iterable[TaskProblem]] = tuple
+        self.list_silent_nodes: Callable[[], Iterable[str]] = tuple
         self.is_receiving_changes: Callable[[], bool] = lambda: True
         self.list_unreachable_peers: Callable[[Collection[str]], Iterable[NodeProblem]] = (
             lambda _named_ids: ()
@@ -146,6 +147,7 @@ class HealthMonitor:
                 broken_paths=tuple(paths),
                 problems=(*problems, *failures),
                 task_problems=tuple(self.list_task_problems()),
+                silent_node_ids=tuple(self.list_silent_nodes()),
                 link_mtu_bytes=self.get_link_mtu(),
             )
         )

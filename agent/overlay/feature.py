@@ -20,7 +20,7 @@ from agent.overlay.sync import OverlaySync
 from agent.wireguard.sync import WireGuardSync
 from engine.containers.connect import disconnect
 from engine.overlay.gateway import close_gateway
-from engine.paths.report import probe_paths
+from engine.paths.report import list_silent_nodes, probe_paths
 from engine.ports.cluster import NoAttachments
 from engine.wiring import Engine
 from skep.api.types.networks import NetworkDisconnectRequest
@@ -63,6 +63,7 @@ def _create(context: NodeContext) -> Hooks:
     bridges = BridgeSubnets(engine.containers.networks)
     health = context.get(HealthMonitor)
     health.set_path_source(mtu.list_broken_paths, partial(probe_paths, engine.overlay))
+    health.list_silent_nodes = partial(list_silent_nodes, engine.overlay)
     health.get_link_mtu = lambda: mtu.measured_bytes
     health.is_receiving_changes = lambda: sync.is_connected
     health.add_problem_source("the MTU", mtu.list_problems)

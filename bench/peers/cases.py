@@ -75,6 +75,26 @@ def kill_leader(product: Product) -> tuple[float]:
         return (time.perf_counter() - start_s,)
 
 
+def lose_leader(product: Product) -> tuple[float]:
+    """Take down the link of three managers' leader, and time its replica's answer elsewhere."""
+    with product.create() as cluster:
+        cluster.start(managers=HOSTS)
+        cluster.wait_for_nodes()
+        load_busybox(cluster.hosts, IMAGE)
+        leader = cluster.find_leader()
+        cluster.hosts.sort(key=lambda host: host is leader)  # the first host is the client's
+        _time_change(cluster, lambda: cluster.deploy(_FEW, "1"), _FEW, "1")
+        _settle(cluster, _FEW)
+        time.sleep(_SETTLE_S)
+        assert leader.address in {endpoint.address for endpoint in cluster.list_endpoints()}
+
+        def unplug() -> None:
+            leader.network.unplug(leader.number)
+            _poll(lambda: cluster.try_write(cluster.hosts[0]), "a new leader")
+
+        return (_time_change(cluster, unplug, _FEW, "1", leader),)
+
+
 def _time_change(
     cluster: Orchestrator,
     change: Callable[[], None],
@@ -182,4 +202,5 @@ _SERVICE_METRICS = (
 CASES = [
     Case("service", _SERVICE_METRICS, run_service, rounds=2),
     Case("leader", (Metric("leader killed, next write", "s"),), kill_leader, rounds=3),
+    Case("lost-leader", (Metric("leader lost, replica elsewhere", "s"),), lose_leader, rounds=2),
 ]

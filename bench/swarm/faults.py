@@ -93,7 +93,7 @@ def stall_node(swarm: Swarm) -> tuple[float]:
 
 _MOVED = Metric("tasks taken off a slow node", "tasks", max_value=0)
 _MOVED_BY_CUT = Metric("tasks lost in a cut of 10 s", "tasks", max_value=0)
-_SILENT = Metric("node silent, tasks elsewhere", "s", 1.0, _LIMIT_S)
+_SILENT = Metric("node silent, tasks elsewhere", "s", 1.0, 5.0)
 _KILLED = Metric("node killed, tasks elsewhere", "s", 1.0, _LIMIT_S)
 THREE_NODES = [
     SCALE_ON_THREE,

@@ -279,6 +279,7 @@ class OverlayState:
         # Path probe results, and a callback that probes on demand. See `engine/paths/report.py`.
         self.broken_paths: tuple[BrokenPath, ...] = ()
         self.broken_paths_changed = Notifier()
+        self.silent_node_ids: set[str] = set()
         self.probe_paths: Callable[[], Awaitable[None]] | None = None
 
     @property

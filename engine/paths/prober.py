@@ -92,6 +92,7 @@ class Prober:
             )
         finally:
             self._env.state.probe_paths = None
+            self._env.state.silent_node_ids = set()
 
     async def _run_probe_loop(self) -> None:
         monitor, networks, ticks = self._monitor, self._networks, 0
@@ -137,6 +138,11 @@ class Prober:
             self._withdrawn = withdrawn
             self._apply_needed.set()
             self._withdrawn_changed.notify()
+        state.silent_node_ids = {
+            path.spec.node_id
+            for path in self._monitor.list_silent()
+            if not self._is_host_up.get(path.key)
+        }
         broken = sorted(self._monitor.list_broken(), key=lambda path: path.key)
         reports = tuple(filter(None, map(self._describe, broken)))
         if reports != state.broken_paths:

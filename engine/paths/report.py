@@ -11,6 +11,11 @@ def list_broken_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
     return env.state.broken_paths
 
 
+def list_silent_nodes(env: OverlayEnv) -> set[str]:
+    """Return the ids of the peers that answer no probe now, however briefly."""
+    return env.state.silent_node_ids
+
+
 async def probe_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
     """Probe all paths now, with small and full-sized packets, and return the broken paths.
 

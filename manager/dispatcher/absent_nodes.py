@@ -12,12 +12,14 @@ from typing import Final
 
 from manager.dispatcher.core.reachability import (
     AbsenceEvidence,
+    count_required_reports,
     has_nodes_without_probes,
     is_node_reachable,
 )
 from manager.health.core.reports import HealthReports
 from manager.overload.core.lag import LagMeter
 from manager.state.objects.node import Node
+from manager.state.queries.node_status import has_session
 from manager.state.queries.peer_address import get_peer_address
 from manager.state.replicated_store import ReplicatedStore
 
@@ -90,6 +92,15 @@ class AbsentNodes:
         """Return whether a node is probed, and has not been unreachable for `grace_period_s`."""
         absence = self._absences.get(node_id)
         return absence is not None and absence.may_serve(self._now_s(), grace_period_s)
+
+    def is_silent(self, node_id: str) -> bool:
+        """Return whether a node's host does not answer, and enough connected nodes agree."""
+        absence, view = self._absences.get(node_id), self._store.view()
+        if absence is None or not absence.is_host_silent:
+            return False
+        reporter_ids = (id_ for id_, silent in self._reports.silent.items() if node_id in silent)
+        count = sum(map(has_session, filter(None, map(view.nodes.get, reporter_ids))))
+        return count > 0 and count >= count_required_reports(view, node_id)
 
     def list_unreachable(self) -> list[str]:
         """Return the nodes that have been unreachable long enough to stop receiving traffic."""

@@ -18,18 +18,22 @@ from manager.overload.core.lag import LagMeter, NodeClock
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import (
+    is_disconnected,
     is_down_but_serving,
     is_live,
     is_paused,
     mark_disconnected,
     mark_down,
     mark_lost,
+    mark_silent,
     mark_unknown,
     mark_unreachable,
     may_get_traffic,
 )
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.behavior_changes.v0_5 import STAND_INS
 from skep.api.types.nodes import NodeState
 from skep.process.clock import Clock
 
@@ -38,6 +42,7 @@ log = structlog.get_logger(__name__)
 # Time allowed for an agent to reconnect after it closes its session, e.g. to use a new certificate.
 _REREGISTRATION_S = 0.4
 _CHECK_INTERVAL_S = 0.5
+_SILENCE_CHECK_INTERVAL_S = 0.1  # while stand-ins may wait for the next probe or report
 _MIN_SLEEP_S = 0.01
 _NODES_PER_CHANGE = 50
 
@@ -59,6 +64,7 @@ class FailureDetector:
         self._store = store
         self._clock = clock
         self._meter = meter
+        self._reports = reports
         self._unreachable_managers = unreachable_managers
         self._on_expired = on_expired
         self._node_clock = NodeClock()
@@ -119,6 +125,7 @@ class FailureDetector:
             await self._evict(expired)
             self._absent.start_probes(self._list_nodes_to_probe(), group)
             await self._mark_absent_nodes()
+            await self._mark_silent_nodes()
             await self._sleep()
 
     def _list_nodes_to_probe(self) -> dict[str, float]:
@@ -156,6 +163,23 @@ class FailureDetector:
             log.warning("node.unreachable", node_id=node_id)
         await self._update_absent_nodes(unreachable, mark_unreachable)
 
+    def _list_silence_candidates(self) -> list[Node]:
+        """Return the absent nodes that count as silent once the probes and their peers agree."""
+        node_ids = self.table.list_sudden_losses(self.now_s())
+        if not node_ids or self._meter.is_behind:
+            return []
+        view = self._store.view()
+        if view.schema < FIELDS[Node]["is_silent"] or is_change_disabled(view, STAND_INS):
+            return []
+        return [node for node in filter(None, map(view.nodes.get, node_ids)) if not node.is_silent]
+
+    async def _mark_silent_nodes(self) -> None:
+        candidates = filter(is_disconnected, self._list_silence_candidates())
+        silent_ids = [node.id for node in candidates if self._absent.is_silent(node.id)]
+        for node_id in silent_ids:
+            log.warning("node.silent", node_id=node_id)
+        await self._update_absent_nodes(silent_ids, mark_silent)
+
     async def _evict(self, expired: Sequence[str]) -> None:
         """Mark expired nodes as down, or as unknown while the rate limit delays their eviction."""
         for node_id in expired:
@@ -182,7 +206,9 @@ class FailureDetector:
         now_s, due_s = self.now_s(), self.table.next_expiry_s()
         # Ignore a deadline in the past: that node's expiry was deferred.
         until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s
-        sleep_s = min(max(until_due_s, _MIN_SLEEP_S), _CHECK_INTERVAL_S)
+        is_urgent = self._reports.silent and self._list_silence_candidates()
+        interval_s = _SILENCE_CHECK_INTERVAL_S if is_urgent else _CHECK_INTERVAL_S
+        sleep_s = min(max(until_due_s, _MIN_SLEEP_S), interval_s)
         self._node_clock.run_for(sleep_s, self._clock.now_s())
         await self._clock.sleep(sleep_s)
 

@@ -166,6 +166,8 @@ class ImageTracker:
         node = view.nodes.get(node_id)
         if node is None or not is_reachable(node):
             return f"{get_node_name(view, node_id)} is down"
+        if node.is_silent:
+            return f"{node.display_name} does not answer"
         if not get_peer_address(view, node):
             return f"{node.display_name} has no WireGuard address yet"
         if node_id not in self.inventory.endpoints:

@@ -58,7 +58,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.node_status import has_disk_fault, is_temporarily_down, is_up
+from manager.state.queries.node_status import has_disk_fault, is_silent, is_temporarily_down, is_up
 from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
@@ -262,7 +262,11 @@ class OrchestrateLoop:
         service = view.service
         nodes = [(task, self._nodes.get(task.node_id)) for task in view.tasks]
         is_stranded = any(
-            (is_temporarily_down(node) or (node is not None and has_disk_fault(node)))
+            (
+                is_temporarily_down(node)
+                or is_silent(node)
+                or (node is not None and has_disk_fault(node))
+            )
             and task.desired_state <= TaskState.COMPLETE
             for task, node in nodes
         )
@@ -343,6 +347,7 @@ def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
         is_up(old) is is_up(new)
         and has_disk_fault(old) is has_disk_fault(new)
         and old.is_serving is new.is_serving
+        and old.is_silent is new.is_silent
         and old.spec == new.spec
         and is_moving_tasks(old) is is_moving_tasks(new)
         and old.role is new.role

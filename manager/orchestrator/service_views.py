@@ -22,6 +22,7 @@ from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
 from manager.orchestrator.core.readiness import choose_check
 from manager.orchestrator.core.slots import is_global
+from manager.orchestrator.core.stand_ins import allows_stand_ins
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.scheduler.core.scopes import restrict_nodes
@@ -41,6 +42,7 @@ from manager.state.queries.stacks import has_stack_default
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
+from skep.api.behavior_changes.v0_5 import STAND_INS
 from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
 
 DEFAULT_HISTORY_LIMIT = 5
@@ -76,6 +78,7 @@ def build_service_view(
     uses_new_defaults = has_stack_default(view, service.spec, SAFE_UPDATES)
     uses_safe_updates = uses_new_defaults or is_rolling_back_immediately(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
+    stable = find_stable_service(view, service)
     return ServiceView(
         service=service,
         tasks=tasks,
@@ -88,7 +91,7 @@ def build_service_view(
         held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,
-        stable=find_stable_service(view, service),
+        stable=stable,
         aborted_ns=get_abort_time_ns(view, service),
         blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
         may_store_reloads=view.schema >= FIELDS[Task]["reload"],
@@ -102,6 +105,8 @@ def build_service_view(
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service) or _follows_claims(view, service),
         anchored_task_ids=frozenset(find_anchors(view, tasks)),
+        allows_stand_ins=not is_change_disabled(view, STAND_INS)
+        and all(allows_stand_ins(version.spec) for version in (service, stable) if version),
         is_exclusive_job=is_exclusive_job(view, service),
         waits_for_attempt=bool(earlier_attempt),
         omitted=omitted,

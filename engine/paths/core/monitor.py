@@ -92,6 +92,10 @@ class PathMonitor:
         """Return the paths that are currently unresponsive."""
         return [path for path in self._withdrawn if path.is_failed]
 
+    def list_silent(self) -> list[Path]:
+        """Return the failed paths to the peers that answer on no other path either."""
+        return [path for path in self.list_failed() if not self._has_working_sibling(path.key)]
+
     def list_broken(self) -> list[Path]:
         """Return the paths that have been withdrawn long enough to report, or that lose packets."""
         return [
@@ -162,6 +166,10 @@ class PathMonitor:
                 self._impaired.pop(path, None)
         self._waiting = {path: None for path, _ in due if path.is_waiting}
         return [self._register(path, probe) for path, probes in due for probe in probes]
+
+    def _has_working_sibling(self, key: PathKey) -> bool:
+        other = self._paths.get(PathKey(key.address, not key.is_encrypted))
+        return other is not None and bool(other.spec.routes) and not other.is_failed
 
     def _is_path_settled(self, path: Path) -> bool:
         if path.is_impaired:

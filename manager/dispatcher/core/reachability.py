@@ -8,6 +8,7 @@ releases do not probe; `has_older_nodes` is true if the cluster contains such a 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from typing import Final
 
 from manager.state.core.query import View
@@ -57,6 +58,11 @@ class AbsenceEvidence:
         if is_reachable and self._has_host_answered:
             self._suspected_since_s = now_s
 
+    @property
+    def is_host_silent(self) -> bool:
+        """Whether the host has been probed, and has not answered since the session was lost."""
+        return self.is_reachable is not None and not self._has_host_answered
+
     def may_serve(self, now_s: float, grace_period_s: float) -> bool:
         """Return whether the tasks may be reachable, tolerating an outage of `grace_period_s`."""
         return self.is_reachable is not False or now_s < self._confirmed_s + grace_period_s
@@ -101,6 +107,20 @@ def is_node_reachable(
     if is_host_up and not reporters:
         return True
     return any(peer.id not in reporters for peer in _iter_peers(view, node_id))
+
+
+def count_required_reports(view: View, node_id: str) -> int:
+    """Return how many nodes must agree that a node is silent: most of the others, or three.
+
+    Three are most of its four probe partners. Absent nodes count among the others, so that a
+    leader that is itself cut off finds no majority.
+    """
+    others = (
+        node
+        for node in view.nodes.scan()
+        if node.id != node_id and is_live(node) and has_engine(node.description)
+    )
+    return len([*islice(others, 2 * _MIN_FAILURE_REPORTS - 1)]) // 2 + 1
 
 
 def _iter_peers(view: View, node_id: str) -> Iterator[Node]:

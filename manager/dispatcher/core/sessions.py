@@ -12,6 +12,8 @@ MAX_MISSED_HEARTBEATS = 3
 # still shorter than the time that Docker takes to replace a task.
 _MIN_PERIOD_FOR_GRACE_S = 5.0
 _EARLY_EXPIRY_S = 2.5  # such a session expires this long before the heartbeat timeout
+# A longer period than the default asks for patience, so no tasks start before the node is down.
+_MAX_PERIOD_FOR_STAND_INS_S = 5.0
 # How long it takes to detect that a connection's peer has stopped responding.
 _DETECTION_DELAY_S = 2.0
 # If more than this number and this fraction of the connections break, the fault is probably in
@@ -137,6 +139,18 @@ class SessionTable:
             *_list_expired_nodes(self._awaited_since, cutoff_s),
         ]
 
+    def list_sudden_losses(self, now_s: float) -> list[str]:
+        """Return the absent nodes whose tasks may get stand-ins, as nothing else explains it."""
+        if (
+            self.period_s > _MAX_PERIOD_FOR_STAND_INS_S
+            or len(self._disconnected_since) > MASS_FAILURE_COUNT
+            or self._was_congested(now_s)
+        ):
+            return []
+        return [
+            id_ for id_ in self._disconnected_since if self._deferred_until.get(id_, now_s) <= now_s
+        ]
+
     def is_mass_failure(self, node_ids: Collection[str]) -> bool:
         """Return whether so many nodes are failing that this manager or the network is at fault."""
         return len(node_ids) > max(
@@ -211,7 +225,7 @@ class SessionTable:
         """
         if is_congested:
             self._last_congestion_s = now_s
-        was_congested = now_s < self._last_congestion_s + self._timeout_s
+        was_congested = self._was_congested(now_s)
         self._extend_on_mass_disconnect(now_s, is_behind=is_behind or was_congested)
         self._extend_on_mass_timeout(now_s)
         cutoff_s = now_s - self._timeout_s * (CONGESTED_TIMEOUTS if was_congested else 1)
@@ -243,6 +257,9 @@ class SessionTable:
         return min(
             [*timeouts_s, *map(self._get_grace_end_s, self._disconnected_since)], default=None
         )
+
+    def _was_congested(self, now_s: float) -> bool:
+        return now_s < self._last_congestion_s + self._timeout_s
 
     def _is_restarting(self, node_id: str, now_s: float) -> bool:
         since_s = self._paused_since.get(node_id)

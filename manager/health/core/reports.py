@@ -43,6 +43,7 @@ class HealthReports:
     latest:     the reports by node id. Healthy nodes and release 0.3.0 nodes have no entry.
     evidence:   by node id, when the report was last confirmed in the node's current session.
     lags:       by node id and task id, the lag of each standby in the last heartbeat, in bytes.
+    silent:     by node id, the peers that it does not reach now. This is no finding yet.
     listeners:  callbacks that receive a node's id after its report has changed.
     """
 
@@ -50,14 +51,18 @@ class HealthReports:
         self.latest: dict[str, HealthReport] = {}
         self.evidence: dict[str, Evidence] = {}
         self.lags: dict[str, dict[str, int]] = {}
+        self.silent: dict[str, tuple[str, ...]] = {}
         self.listeners: list[Callable[[str], None]] = []
         self._paths_to: dict[str, dict[str, BrokenPath]] = {}
 
     def put(self, node_id: str, report: HealthReport) -> None:
         """Replace a node's report."""
         report = sanitize_report(report)
+        self.silent.pop(node_id, None)
+        if report.silent_node_ids:
+            self.silent[node_id] = report.silent_node_ids
         paths = tuple(path for path in report.broken_paths if path.node_id != node_id)
-        report = replace(report, broken_paths=paths)
+        report = replace(report, broken_paths=paths, silent_node_ids=())
         previous = self.latest.get(node_id, _HEALTHY)
         if report == previous:
             return
@@ -77,6 +82,7 @@ class HealthReports:
     def drop(self, node_id: str) -> None:
         """Forget the report of a node whose session has ended."""
         self.evidence.pop(node_id, None)
+        self.silent.pop(node_id, None)
         self.lags.pop(node_id, None)
         if node_id in self.latest:
             self.put(node_id, _HEALTHY)

@@ -10,6 +10,7 @@ A *slot* is the position of one replica, and holds its current and past tasks.
     canaries.py                            creates canary tasks; replaces the updater in a rollout
     reload_planning.py                     reloads a task's secrets instead of replacing the task
     failover.py  anchors.py                handle tasks that still serve traffic on a down node
+    stand_ins.py                           covers for the stateless tasks of a silent node
     exclusive_jobs.py                      keeps the attempts of a migration from overlapping
     dependencies.py                        implements the label `skep.depends_on`
     apply_actions.py                       writes a plan into a transaction
@@ -22,7 +23,8 @@ Invariants:
   gives an empty plan, except after a rollback, which changes the spec.
 - A slot has one runnable task. An old task and its successor overlap only when an update
   starts the new one first, or when a task moves to balance the load (rebalance.py, move.py) or to
-  leave a drained node (orchestrator/drain/), or when a lease expires (expiring_leases.py).
+  leave a drained node (orchestrator/drain/), or when a lease expires (expiring_leases.py), or
+  while its node is away (failover.py, stand_ins.py).
 - A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
   elapsed and the old task has stopped. A healthy task is told to stop only once its replacement
   is READY (handover.py).

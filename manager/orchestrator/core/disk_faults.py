@@ -10,7 +10,7 @@ from __future__ import annotations
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.failover import has_claim
 from manager.state.objects.task import Task
-from manager.state.queries.mounts import list_mounts
+from manager.state.queries.mounts import may_mount_data
 from manager.state.queries.node_status import has_disk_fault
 from skep.api.types.tasks import TaskState
 
@@ -22,10 +22,7 @@ def may_leave_faulty_disk(draft: ServiceDraft, task: Task) -> bool:
         return False
     if not task.slot or draft.service.job is not None or has_claim(draft, task):
         return False
-    return all(
-        mount.Type == "tmpfs" or (mount.Type == "bind" and mount.ReadOnly)
-        for mount in list_mounts(task.spec)
-    )
+    return not may_mount_data(task.spec)
 
 
 def is_abandoned(draft: ServiceDraft, task: Task) -> bool:

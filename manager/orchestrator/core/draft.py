@@ -21,7 +21,7 @@ from manager.orchestrator.core.actions import (
     SetDesiredState,
 )
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
-from manager.orchestrator.core.dirty import CanaryClassifier, is_dirty
+from manager.orchestrator.core.dirty import CanaryClassifier, is_dirty, needs_update
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.orchestrator.core.readiness import build_baseline, with_check
@@ -32,7 +32,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import CrashCount, Task
-from manager.state.queries.node_status import is_up
+from manager.state.queries.node_status import is_silent, is_up
 from manager.state.queries.targets import is_target
 from skep.api.types.readiness import ReadinessCheck
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
@@ -222,6 +222,12 @@ class ServiceDraft:
             return self.service_for(task)
         return with_task_spec(service, task)
 
+    def get_running_version(self, task: Task) -> Service:
+        """Return the service version that a task runs, so that a paused update stays paused."""
+        service = self.service_for(task)
+        is_outdated = needs_update(service, task, self.nodes.get(task.node_id))
+        return with_task_spec(service, task) if is_outdated else service
+
     @cached_property
     def _canary_classifier(self) -> CanaryClassifier:
         stable = self.view.stable
@@ -282,7 +288,7 @@ class ServiceDraft:
         elif (
             (drained_node_id and desired is TaskState.RUNNING)
             or (is_replacement and self.view.waits_for_ports)
-            or self._is_on_down_node(replaced_task_id)
+            or self._is_on_absent_node(replaced_task_id)
         ):
             task = _with_port_timeout(task, None)
         self._slots = None
@@ -303,9 +309,10 @@ class ServiceDraft:
             replaced_task_id=replaced_task_id,
         )
 
-    def _is_on_down_node(self, task_id: str) -> bool:
+    def _is_on_absent_node(self, task_id: str) -> bool:
         task = self._tasks.get(task_id)
-        return task is not None and not is_up(self.nodes.get(task.node_id))
+        node = None if task is None else self.nodes.get(task.node_id)
+        return task is not None and (not is_up(node) or is_silent(node))
 
     def _get_template(self, version: Service) -> Task:
         """Return the prototype for a version's new tasks, cached so that they share its fields."""

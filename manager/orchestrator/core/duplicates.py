@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.failover import may_serve_until_replaced
 from manager.orchestrator.core.move import is_move_in_progress
-from manager.orchestrator.drain.core.lifecycle import is_drain_replacement
+from manager.orchestrator.drain.core.lifecycle import is_drain_replacement, is_healthy
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import has_session
 from skep.api.types.tasks import TaskState
+from skep.process.times import SECOND_NS
+
+_RETURN_DELAY_NS: Final = 5 * SECOND_NS
+"""The time for a node that has returned to report ended tasks, and for peers to use it again."""
 
 
 def stop_duplicates(draft: ServiceDraft) -> None:
@@ -16,7 +23,7 @@ def stop_duplicates(draft: ServiceDraft) -> None:
 
     An old task and its replacement are not duplicates. They overlap during a start-first update,
     while a drain or rebalancing moves a task to another node, when a lease is about to expire,
-    and while the old task's node is down but still serving.
+    and while the old task's node is silent, or down but still serving.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]
@@ -26,7 +33,9 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         runnable = [
             t
             for t in runnable
-            if t.id not in expiring_ids and not may_serve_until_replaced(draft, t)
+            if t.id not in expiring_ids
+            and not may_serve_until_replaced(draft, t)
+            and not _is_needed_stand_in(draft, t, runnable)
         ]
         dirty = [task for task in runnable if _is_dirty(draft, task)]
         clean = [
@@ -40,19 +49,33 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         for group in (*draft.split_by_version(clean), *draft.split_by_version(dirty)):
             ranked = sorted(group, key=_keep_order)
             for task in ranked[1:]:
-                is_redundant = _is_unneeded_replacement(task, ranked[0])
+                is_redundant = _is_unneeded_replacement(draft, task, ranked[0])
                 draft.set_desired_state(
                     task, TaskState.REMOVE if is_redundant else TaskState.SHUTDOWN
                 )
 
 
-def _is_unneeded_replacement(task: Task, kept: Task) -> bool:
-    """Return whether a task is an unstarted replacement for a task whose node has reconnected.
+def _is_needed_stand_in(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
+    """Return whether a task serves in place of a task whose node is away, or has just returned."""
+    old = next((other for other in slot if other.id == task.replaced_task_id), None)
+    node = None if old is None else draft.nodes.get(old.node_id)
+    if node is None or not draft.view.allows_stand_ins or not is_healthy(task):
+        return False
+    since_ns = node.meta.updated_ns if has_session(node) else draft.now_ns
+    # A time far in the future comes from a clock that has since been set back.
+    is_plausible = since_ns <= draft.now_ns + _RETURN_DELAY_NS
+    return is_plausible and draft.wait_until(since_ns + _RETURN_DELAY_NS)
 
-    Such a task is deleted: as the slot's newest task, it would keep showing a stale wait reason.
+
+def _is_unneeded_replacement(draft: ServiceDraft, task: Task, kept: Task) -> bool:
+    """Return whether a task is a stand-in or an unstarted replacement for a task that is back.
+
+    Such a task is deleted: as the slot's newest task, it would keep showing a stale state.
     """
-    is_replacement = task.replaced_task_id == kept.id and task.spec_version == kept.spec_version
-    return is_replacement and task.desired_state is TaskState.READY
+    if task.replaced_task_id != kept.id:
+        return False
+    is_unstarted = task.spec_version == kept.spec_version and task.desired_state is TaskState.READY
+    return is_unstarted or draft.view.allows_stand_ins
 
 
 def _keep_order(task: Task) -> tuple[bool, int]:

@@ -11,8 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 from manager.orchestrator.core.defaults import UpdateSettings
-from manager.orchestrator.core.dirty import needs_update
-from manager.orchestrator.core.draft import ServiceDraft, with_task_spec
+from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.handover import (
     fall_back_to_stop_first,
     list_handovers,
@@ -20,7 +19,6 @@ from manager.orchestrator.core.handover import (
 )
 from manager.orchestrator.drain.core.budget import count_update_stops
 from manager.orchestrator.drain.core.moves import RETRY_DELAY_NS
-from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from skep.api.reasons.tasks import TaskReason
@@ -62,7 +60,7 @@ def _stop_replaced_tasks(draft: ServiceDraft) -> None:
         if old is not None and task.status.State is TaskState.RUNNING:
             draft.set_desired_state(old, TaskState.SHUTDOWN)
         elif old is not None:
-            fall_back_to_stop_first(draft, [old], task, _get_version(draft, old))
+            fall_back_to_stop_first(draft, [old], task, draft.get_running_version(old))
 
 
 def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
@@ -92,7 +90,7 @@ def _find_task_to_replace(draft: ServiceDraft, tasks: list[Task]) -> Task | None
 
 
 def _replace(draft: ServiceDraft, task: Task, policy: UpdateSettings) -> None:
-    version = _get_version(draft, task)
+    version = draft.get_running_version(task)
     if policy.is_start_first:
         draft.create(
             draft.target_state,
@@ -108,10 +106,3 @@ def _replace(draft: ServiceDraft, task: Task, policy: UpdateSettings) -> None:
         draft.wake_at(draft.now_ns + _BUDGET_POLL_NS)
     else:
         replace_stop_first(draft, [task], version=version, ending_task_id=task.id)
-
-
-def _get_version(draft: ServiceDraft, task: Task) -> Service:
-    """Return the version of the service that a task runs, so that a paused update stays paused."""
-    service = draft.service_for(task)
-    is_outdated = needs_update(service, task, draft.nodes.get(task.node_id))
-    return with_task_spec(service, task) if is_outdated else service

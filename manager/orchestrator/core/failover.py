@@ -7,6 +7,8 @@ A task with persistent volumes cannot overlap with its replacement, so the repla
 volumes, as in a stop-first update. If the node reconnects first, the replacement is a duplicate and
 the old task is kept. A task that is pinned to its node by a volume claim also keeps its desired
 state while the node is unreachable, since it could not be started anywhere else.
+
+The stand-ins for the tasks of a silent node (stand_ins.py) start in the same way.
 """
 
 from __future__ import annotations
@@ -16,20 +18,32 @@ from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.state.objects.task import Task
-from manager.state.queries.mounts import list_cluster_mounts
-from manager.state.queries.node_status import is_up
+from manager.state.queries.mounts import list_cluster_mounts, may_mount_data
+from manager.state.queries.node_status import is_silent, is_up
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import RestartCondition, TaskState
 
 
 def may_serve_until_replaced(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task on a down node keeps serving until its replacement is running."""
+    """Return whether a task on a down or silent node stays while its replacement starts."""
     node = draft.nodes.get(task.node_id)
+    if is_silent(node):
+        return may_have_stand_in(draft, task)
     if node is None or is_up(node) or not (node.is_serving or _may_wait_for_node(draft, task)):
         return False
     if not task.slot or task.desired_state is not TaskState.RUNNING or not is_healthy(task):
         return False
     return node.spec.Availability != NodeAvailability.DRAIN or may_overlap(draft, task)
+
+
+def may_have_stand_in(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task is on a silent node, and a second task may run in its slot."""
+    node = draft.nodes.get(task.node_id)
+    if node is None or not node.is_silent or node.spec.Availability == NodeAvailability.DRAIN:
+        return False
+    if not draft.view.allows_stand_ins or has_claim(draft, task) or may_mount_data(task.spec):
+        return False
+    return task.desired_state is TaskState.RUNNING and is_healthy(task)
 
 
 def may_overlap(draft: ServiceDraft, task: Task) -> bool:

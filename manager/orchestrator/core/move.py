@@ -21,6 +21,7 @@ def is_move_in_progress(draft: ServiceDraft, tasks: list[Task]) -> bool:
     old, new = sorted(tasks, key=creation_order)
     return (
         old.status.State is TaskState.RUNNING
+        and not (draft.view.allows_stand_ins and new.replaced_task_id)
         and bool(new.node_id)
         and new.node_id != old.node_id
         and draft.now_ns < new.meta.created_ns + MOVE_TIMEOUT_NS

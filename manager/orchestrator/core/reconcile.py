@@ -19,6 +19,7 @@ from manager.orchestrator.core.rebalance import rebalance
 from manager.orchestrator.core.replicated import remove_slot, scale
 from manager.orchestrator.core.restart import restart_tasks, start_waiting_tasks
 from manager.orchestrator.core.secret_rotation import rotate_job_tasks, rotate_rollout_tasks
+from manager.orchestrator.core.stand_ins import start_stand_ins
 from manager.orchestrator.core.updater import advance_update
 from manager.orchestrator.core.view import NewId, ServiceView
 from manager.orchestrator.drain.core.moves import move_drained_tasks
@@ -53,6 +54,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
         replace_tasks_with_expiring_leases(draft)
     if not is_global and view.service.job is None:
         move_drained_tasks(draft)
+        start_stand_ins(draft)
     hand_over(draft)
     start_waiting_tasks(draft)
     if view.is_exclusive_job:

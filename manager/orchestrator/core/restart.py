@@ -29,6 +29,7 @@ from manager.orchestrator.core.failover import (
 from manager.orchestrator.core.move import is_move_in_progress
 from manager.orchestrator.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
 from manager.state.core.service_spec import stop_grace_ns
+from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import (
     is_schedulable,
@@ -69,11 +70,11 @@ def restart_tasks(draft: ServiceDraft) -> None:
     In a rollout, a canary task is replaced by a canary task, and a stable task by a stable task.
     """
     for tasks in draft.slots().values():
-        for group in _split_slot(draft, tasks):
+        for group in split_slot(draft, tasks):
             _restart_slot(draft, group)
 
 
-def _split_slot(draft: ServiceDraft, tasks: list[Task]) -> list[list[Task]]:
+def split_slot(draft: ServiceDraft, tasks: list[Task]) -> list[list[Task]]:
     """Split a slot's tasks into groups that are restarted independently.
 
     Canary tasks, and tasks that wait for dependencies, cannot stand in for the other tasks.
@@ -96,7 +97,7 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
             if task.id in draft.view.anchored_task_ids:
                 # A task pinned to this node could not reach a replacement (anchors.py), so wait.
                 draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)
-            elif not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
+            elif not has_live_task and not has_failover_failed(draft, task, tasks[-1]):
                 reschedule(draft, task, TaskState.READY, task.id)
             has_live_task = True
             continue
@@ -105,7 +106,7 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
             has_live_task = _replace(draft, task)
 
 
-def _has_failover_failed(draft: ServiceDraft, old: Task, last: Task) -> bool:
+def has_failover_failed(draft: ServiceDraft, old: Task, last: Task) -> bool:
     """Return whether a replacement has ended since the node went down, and may not restart."""
     is_recent = last.meta.created_ns >= draft.nodes[old.node_id].meta.updated_ns
     return is_recent and is_finished(last, draft.now_ns)
@@ -313,10 +314,14 @@ def _exited_early(task: Task) -> bool:
 
 
 def reschedule(
-    draft: ServiceDraft, task: Task, desired: TaskState, replaced_task_id: str = ""
+    draft: ServiceDraft,
+    task: Task,
+    desired: TaskState,
+    replaced_task_id: str = "",
+    version: Service | None = None,
 ) -> None:
     """Replace a task on another node immediately; this does not count as an attempt."""
-    version = draft.get_restart_version(task)
+    version = version or draft.get_restart_version(task)
     has_same_spec = task.spec_version == version.spec_version
     node = draft.nodes.get(task.node_id)
     is_drained = node is not None and node.drain is not None and node.drain.state.is_active

@@ -227,7 +227,7 @@ def _may_stay(draft: ServiceDraft, task: Task) -> bool:
     node = draft.nodes.get(task.node_id)
     if node is None or not may_keep_tasks(node) or may_leave_faulty_disk(draft, task):
         return False
-    return bool(task.slot) or meets_constraints(draft.service, node)
+    return not node.is_silent if task.slot else meets_constraints(draft.service, node)
 
 
 def _is_starting_or_healthy(task: Task) -> bool:

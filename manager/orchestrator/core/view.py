@@ -49,6 +49,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     partitioned_nodes:   the nodes whose tasks are currently unreachable from other nodes.
     anchored_task_ids:   the tasks that must stay on a node whose daemon is down, but whose
                          containers still serve traffic (anchors.py).
+    allows_stand_ins:    its spec and the compatibility level allow stand-ins (stand_ins.py).
     is_exclusive_job:    its attempts must not overlap (exclusive_jobs.py).
     waits_for_attempt:   its tasks are held, because an earlier attempt may still run.
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
@@ -80,6 +81,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     has_claims: bool = False
     partitioned_nodes: PartitionedNodes = NO_PARTITIONED_NODES
     anchored_task_ids: frozenset[str] = frozenset()
+    allows_stand_ins: bool = False
     is_exclusive_job: bool = False
     waits_for_attempt: bool = False
     omitted: OmittedSlots | None = None

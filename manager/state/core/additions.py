@@ -71,6 +71,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "drain": 3,
         "host_networks": 4,
         "is_serving": 4,
+        "is_silent": 5,
         "offline_since_ns": 4,
         "wireguard": 4,
     },

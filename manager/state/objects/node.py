@@ -114,6 +114,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     network; `gateway_networks` are its HTTP gateway's attachments. `host_networks` are the host
     machine's networks; None before schema 4, and for a node that runs an older release.
     `is_serving` is set while the node is down but other nodes can still reach its containers.
+    `is_silent` is set while it is not down yet, but neither the leader nor its peers reach it.
     `offline_since_ns` is when the node last ceased to be ready; 0 if it is ready, or if unknown.
     `wireguard` is None while WireGuard is off, and for a manager without an engine.
     """
@@ -132,6 +133,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     is_serving: bool = False
     offline_since_ns: int = 0
     wireguard: NodeWireGuard | None = None
+    is_silent: bool = False
 
     @property
     def reasons(self) -> frozenset[NodeReason]:

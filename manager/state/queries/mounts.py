@@ -70,3 +70,11 @@ def list_cluster_mounts(spec: TaskSpec) -> list[Mount]:
 def has_placeholders(mounts: Iterable[Mount]) -> bool:
     """Return whether the sources of mounts may differ between the tasks of a service."""
     return any("{{" in (mount.Source or "") for mount in mounts)
+
+
+def may_mount_data(spec: TaskSpec) -> bool:
+    """Return whether a task has a mount other than a tmpfs or a read-only bind mount."""
+    return not all(
+        mount.Type == "tmpfs" or (mount.Type == "bind" and mount.ReadOnly)
+        for mount in list_mounts(spec)
+    )

@@ -16,6 +16,9 @@ nodes; its state is then unknown rather than down. Three predicates define what 
 | down, but serving            | no               | yes               | no               |
 | down                         | no               | no                | no               |
 
+A disconnected node is also *silent* once its peers agree that it is gone. That changes none of the
+three answers, but its stateless tasks get stand-ins (orchestrator/core/stand_ins.py).
+
 A node with a *disk fault* is shown as disconnected, but has a session, and follows the networks'
 changes. If it loses that session, its status changes as a ready node's does.
 """
@@ -81,6 +84,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
         status=_with_disk_fault(status) if registration.has_disk_fault else status,
         data_path_address=registration.data_path_address or registration.address,
         is_serving=False,
+        is_silent=False,
     )
 
 
@@ -98,6 +102,16 @@ def mark_unreachable(node: Node) -> Node:
         return _replace_if_changed(node, is_serving=False)
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=UNREACHABLE_MESSAGE)
     return _replace_if_changed(node, status=status)
+
+
+def mark_silent(node: Node) -> Node:
+    """Record that the peers of a disconnected node do not reach it either."""
+    return _replace_if_changed(node, is_silent=True) if is_disconnected(node) else node
+
+
+def is_silent(node: Node | None) -> bool:
+    """Return whether a node is probably gone, but not down yet."""
+    return node is not None and node.is_silent
 
 
 def is_unreachable(node: Node) -> bool:
@@ -123,13 +137,14 @@ def mark_down(node: Node, *, is_serving: bool = False) -> Node:
         State=NodeState.DOWN,
         Message=HEARTBEAT_FAILURE_UNKNOWN if is_unknown else HEARTBEAT_FAILURE,
     )
-    return replace(node, status=status, is_serving=is_serving and not is_unreachable(node))
+    is_serving = is_serving and not is_unreachable(node)
+    return replace(node, status=status, is_serving=is_serving, is_silent=False)
 
 
 def mark_left(node: Node) -> Node:
     """Mark a node DOWN because it has left the swarm."""
     status = replace(node.status, State=NodeState.DOWN, Message=_LEFT_MESSAGE)
-    return replace(node, status=status, is_serving=False)
+    return replace(node, status=status, is_serving=False, is_silent=False)
 
 
 def has_left(node: Node) -> bool:

@@ -49,6 +49,11 @@ CLIENTS_THROUGH_JOBS: Final = _stack_default(
     "stops first in an update",
     "starts first, if the migration depends on a database",
 )
+STAND_INS: Final = _gated(
+    "a stateless task on a node that neither the leader nor its peers reach",
+    "is replaced once the node is down, after 12.5 s",
+    "gets a stand-in on another node after about 3 s, which is removed if the node returns in time",
+)
 GROUPED_FINDINGS: Final = _gated(
     "the text of `skep status`",
     "has an entry for each finding",

@@ -103,6 +103,7 @@ class HealthReport(Struct, frozen=True, kw_only=True):
     """All of a node's current faults. `has_more_paths` is set if `broken_paths` is truncated.
 
     link_mtu_bytes is not a fault: it is the node's lowest link MTU if below 1500 bytes, else 0.
+    silent_node_ids are the peers to which all paths fail now, without the delay of `broken_paths`.
     """
 
     broken_paths: tuple[BrokenPath, ...] = ()
@@ -110,6 +111,7 @@ class HealthReport(Struct, frozen=True, kw_only=True):
     has_more_paths: bool = False
     link_mtu_bytes: int = 0
     task_problems: tuple[TaskProblem, ...] = ()
+    silent_node_ids: tuple[str, ...] = ()
 
 
 def sanitize_report(report: HealthReport) -> HealthReport:
@@ -128,6 +130,7 @@ def sanitize_report(report: HealthReport) -> HealthReport:
         task_problems=tuple(map(_sanitize_task_problem, task_problems[:_MAX_TASK_PROBLEMS])),
         broken_paths=tuple(map(_sanitize_path, paths[:MAX_BROKEN_PATHS])),
         problems=tuple(map(_sanitize_problem, problems)),
+        silent_node_ids=tuple(map(_sanitize_id, sorted(report.silent_node_ids)[:MAX_BROKEN_PATHS])),
         has_more_paths=report.has_more_paths or len(paths) > MAX_BROKEN_PATHS,
     )
 

@@ -19,7 +19,7 @@ from engine.overlay.ingress import close_ingress
 from engine.overlay.networks import put_overlay
 from engine.overlay.update import apply_update
 from engine.paths.prober import run_prober
-from engine.paths.report import list_broken_paths, probe_paths
+from engine.paths.report import list_broken_paths, list_silent_nodes, probe_paths
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.node_health import BrokenPath, PathFault
 from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
@@ -146,6 +146,7 @@ def test_dead_nodes_tasks_get_no_new_connections_until_it_returns(pair) -> None:
             established.sendall(b"still here")
             wait_until(lambda: resolve_tasks(node) == {ADDRESSES["near"]}, "the withdrawal")
             wait_for_fault(node, PathFault.SILENT)
+            assert list_silent_nodes(node.overlay) == {peer.address}
             assert {fetch_name(node, "client", VIP) for _ in range(20)} == {"near"}
             assert node.run(diagnose(node.overlay)) == []
 
@@ -165,6 +166,7 @@ def test_closed_port_is_reported_with_the_peer_and_the_port(pair) -> None:
             port=4789,
             network_ids=(NET,),
         )
+        assert list_silent_nodes(node.overlay) == set()
 
 
 def test_path_that_loses_large_packets_reports_its_mtu_and_keeps_its_targets(pair) -> None:

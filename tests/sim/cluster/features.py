@@ -87,6 +87,7 @@ def _create_overlay(context: NodeContext, machine: Machine) -> Hooks:
     )
     monitor = context.get(HealthMonitor)
     monitor.set_path_source(machine.list_broken_paths)
+    monitor.list_silent_nodes = lambda: [path.node_id for path in machine.list_broken_paths()]
     monitor.add_problem_source("the overlay networks", sync.list_problems)
     monitor.add_problem_source("the networks' start", sync.list_startup_problems)
     return overlay.build_hooks(context.add(sync), context.get(WireGuardSync), lambda _message: None)

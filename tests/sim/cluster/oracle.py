@@ -31,6 +31,8 @@ class Rule(StrEnum):
     STATUS_RECOVERS = "status has no present problem 30 s after the last fault"
     NO_LOST_REQUEST = "without faults, no request is lost"
     CONTAINERS_STAY = "a short fault of the control plane stops no container"
+    CUT_KEEPS_TASKS = "a cut of up to 10 s stops no task, and starts only stateless tasks"
+    STAND_INS_RUN = "a lost node's stateless tasks run elsewhere before the node is down"
     PROCESSES_STAY = "a daemon or a manager fails only with its disk"
     DISK_IS_NAMED = "within 15 s, a node with a dead or hung disk is named, and gets no tasks"
     LEADER_WRITES = "within 15 s, a leader with a dead or hung disk is replaced"

@@ -17,7 +17,8 @@ from tests.sim.cluster.ledger import Ledger
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
 from tests.sim.cluster.second_writers import MISTAKES, remove_second_service
-from tests.sim.cluster.shop import DATABASE, MIGRATION, Shop
+from tests.sim.cluster.shop import DATABASE, MIGRATION, WEB, Shop
+from tests.sim.cluster.stand_in_rules import check_short_cut
 from tests.sim.cluster.status import check_recovery, watch_status
 from tests.sim.cluster.world import World
 
@@ -29,6 +30,7 @@ _SHORT_LOG = {"SnapshotInterval": 100, "LogEntriesForSlowFollowers": 10}
 _DEFAULT_RAFT_SHARE = 0.1
 _FAULT_DURATIONS_S = (0.5, 3, 10, 25, 60)
 _SHORT_FAULT_S = 3.0
+_SHORT_CUTS_S = (3, 4, 6, 8, 9)
 
 
 async def run_data_episode(world: World, faults: Sequence[str] = ()) -> None:
@@ -73,6 +75,8 @@ class Schedule:
         if self._cluster.world.seed % 2 == 0:
             self._trace.add("schedule", "backups, restores and recoveries")
             await Ledger(self._cluster, self._oracle, self._faults or [*FAULTS]).run_episode()
+        else:
+            await self._survive_short_cut()
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()
@@ -99,6 +103,13 @@ class Schedule:
             await self._strike(self._random.choice([*SHORT_FAULTS]), _SHORT_FAULT_S)
             await check_recovery(self._cluster, self._oracle)
             await self._wait_converged()
+
+    async def _survive_short_cut(self) -> None:
+        machine, _ = self._random.choice(self._cluster.list_running(WEB))
+        duration_s = self._random.choice(_SHORT_CUTS_S)
+        self._trace.add("schedule", "a short cut", f"of {machine} for {duration_s} s")
+        await check_short_cut(self._cluster, self._oracle, machine, duration_s)
+        await self._wait_converged()
 
     async def _survive_disk_fault(self) -> None:
         cluster, oracle = self._cluster, self._oracle

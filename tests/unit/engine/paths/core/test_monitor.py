@@ -370,3 +370,17 @@ def test_slight_loss_late_answers_and_ignored_pings_are_no_loss(link: Link, is_b
         link.round_trip_ticks = 1 + second % 3
         world.run(SECOND)
         assert not any(path.loss.is_high for path in world.monitor.list_broken())
+
+
+def test_failed_path_is_silent_before_it_is_reported_and_only_until_it_answers() -> None:
+    world = World(peers=2)
+    world.run(SECOND)
+
+    world.links[0].is_up = False
+    world.run(SECOND)
+    silent = [path.key for path in world.monitor.list_silent()]
+    assert (silent, world.monitor.list_broken()) == ([key(0)], [])
+
+    world.links[0].is_up = True
+    world.run(ROUND_TICKS + 1)
+    assert (world.monitor.list_silent(), world.monitor.withdrawn) == ([], {key(0)})

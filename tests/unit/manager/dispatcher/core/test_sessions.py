@@ -308,3 +308,19 @@ def test_suspected_node_expires_in_spite_of_congestion() -> None:
     sessions.suspect({"n"}, 0)
 
     assert sessions.expire(4, is_congested=True) == ["n"]
+
+
+@pytest.mark.parametrize(
+    ("lost", "is_congested", "expected"),
+    [("abc", False, ["a", "b", "c"]), ("abcd", False, []), ("a", True, [])],
+)
+def test_losses_are_not_sudden_if_they_are_many_or_the_leader_was_congested(
+    lost: str, is_congested: bool, expected: list[str]
+) -> None:
+    sessions = _table()
+    for node_id in lost:
+        sessions.register(node_id, "s", 0)
+        sessions.mark_disconnected(node_id, "s", 1)
+    sessions.expire(1, is_congested=is_congested)
+
+    assert sessions.list_sudden_losses(2) == expected
