@@ -16,6 +16,7 @@ from engine.runtime.ports.runtime import MonitorStream
 from skep.api.errors import Internal, SkepError
 from skep.api.frames import Stream
 from skep.api.ids import new_id
+from skep.api.recipes.recipe import WARNING_PREFIX
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import FlushTask, StepDone
@@ -62,8 +63,13 @@ async def flush_task(env: DataEnv, step: FlushTask, _progress: StepProgress) -> 
     return StepDone()
 
 
-async def run_in_container(env: ContainersEnv, container_id: str, command: ShellCommand) -> None:
-    """Run a command as the container's user. Errors: CommandFailed, and those of `write`."""
+async def run_in_container(
+    env: ContainersEnv, container_id: str, command: ShellCommand
+) -> list[str]:
+    """Run a command as the container's user, and return its warnings.
+
+    Errors:  CommandFailed, and those of `write`.
+    """
     request = ExecCreateRequest(
         Cmd=["sh", "-c", command.script], AttachStdout=True, AttachStderr=True
     )
@@ -98,12 +104,14 @@ async def run_in_container(env: ContainersEnv, container_id: str, command: Shell
             publish_exec_event(env, record, instance, "exec_die", exitCode=code)
     finally:
         await run_to_completion(env.bundles.remove_exec(container_id, instance.id))
+    if exit_code == 0 and WARNING_PREFIX.encode() not in output:
+        return []
+    text = await mask_output(env, record, secrets, bytes(output), is_truncated=exit_code is None)
+    lines = text.decode(errors="replace").splitlines()
     if exit_code != 0:
-        text = await mask_output(
-            env, record, secrets, bytes(output), is_truncated=exit_code is None
-        )
-        lines = text.decode(errors="replace").splitlines()
         raise CommandFailed(f"{command.name} {outcome}", select_last_lines(lines))
+    warnings = (line for line in lines if line.startswith(WARNING_PREFIX))
+    return select_last_lines([line.removeprefix(WARNING_PREFIX) for line in warnings])
 
 
 async def _copy_output(

@@ -140,7 +140,7 @@ class ReadinessMonitor:
         if sends_requests and not container.has_health_check and not is_http2:
             self._web_ports = {
                 *list_routed_ports(labels),
-                *list_web_ports(container.image, container.command, self._ports),
+                *list_web_ports(container.image, container.command, self._ports, labels),
                 *(port.Port for port in old_ports if port.State >= PortState.SERVER_ERROR),
             }
 
@@ -161,7 +161,9 @@ class ReadinessMonitor:
 
     async def _poll_until_ready(self, container_id: str, set_notice: Callable[[str], None]) -> str:
         # A database may listen on loopback for as long as it converts its files.
-        is_database = is_database_server(self._container.image, self._container.command)
+        is_database = is_database_server(
+            self._container.image, self._container.command, self._task.ServiceLabels
+        )
         report, fault_since_s = ReadinessReport(), None
         while (listeners := await self._list_listeners(container_id)) is not None:
             report = await self._examine(container_id, listeners, _MAX_STARTING_REQUEST_INTERVAL_S)

@@ -63,6 +63,11 @@ class RoleMonitor:
         finally:
             self._env.roles.pop(self._task.ID, None)
 
+    async def wait_for_promotion(self) -> None:
+        """Wait until the task next turns into the primary."""
+        await self._changed.wait_for(lambda: self.status.Role is not MemberRole.PRIMARY)
+        await self._changed.wait_for(lambda: self.status.Role is MemberRole.PRIMARY)
+
     def clear(self) -> None:
         """Withdraw the role of a task that stops."""
         self._set_status(ReplicationStatus())

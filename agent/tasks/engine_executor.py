@@ -12,6 +12,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from agent.databases.core.container import apply_recipe
 from agent.executor.core.connections import (
     count_inbound,
 )
@@ -172,6 +173,10 @@ class EngineExecutor:
             host_ports.check_ingress_ports(container.ports, reservations, published)
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
+        if container.database is not None:
+            images = select_task_images(self._env, container.owner, container.confinement)
+            image = images.store.resolve(request.Image)
+            request = apply_recipe(request, container.database, image.config)
         if container.prefers_init and request.HostConfig and self._may_add_init(container):
             request = replace(request, HostConfig=replace(request.HostConfig, Init=True))
         async with self._start_queues.choose(request.HostConfig or HostConfig()):

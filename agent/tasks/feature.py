@@ -7,6 +7,7 @@ import os
 from functools import cache, partial
 from typing import Final
 
+from agent.databases.scripts import run_script
 from agent.executor.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
@@ -72,6 +73,7 @@ def _create(context: NodeContext) -> Hooks:
             replication=ReplicationEnv(
                 partial(run_probe, containers), context.clock, engine.overlay.state.local_roles
             ),
+            run_script=partial(run_script, containers),
             files=create_task_files(containers),
             credential_files=context.get(TmpfsCredentialFiles),
             sockets=LimitedSockets(settings.current.exec_root / "sockets", context.app),

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from agent.executor.core.task_to_container import TaskContainer
 from skep.api.anonymous_volumes import is_anonymous_volume_name
-from skep.api.databases import get_program_image
 from skep.api.first_starts import (
     FIRST_START_LABEL,
     NEW_DATABASE,
@@ -29,8 +28,11 @@ def mark_first_start(task: AssignedTask, container: TaskContainer) -> TaskContai
     )
     if not has_new_data or (spec := task.Spec.ContainerSpec) is None:
         return container
-    image, command = get_program_image(spec.Image, task.ServiceLabels), [*spec.Command, *spec.Args]
-    is_database = any(initializes_database(image, command, mount.Target) for mount in mounts)
+    command = [*spec.Command, *spec.Args]
+    is_database = any(
+        initializes_database(spec.Image, command, mount.Target, task.ServiceLabels)
+        for mount in mounts
+    )
     labels = {**(request.Labels or {}), FIRST_START_LABEL: NEW_DATABASE if is_database else ""}
     labels[WAIT_LIMIT_LABEL] = task.ServiceLabels.get(WAIT_LIMIT_LABEL, "0s")
     return replace(container, request=replace(request, Labels=labels))

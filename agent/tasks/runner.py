@@ -12,6 +12,7 @@ from typing import Protocol
 import structlog
 from msgspec.structs import replace
 
+from agent.databases.passwords import PasswordSetter
 from agent.executor.core.task_to_container import task_name
 from agent.executor.interface import RunningContainer
 from agent.readiness.monitor import ReadinessMonitor
@@ -100,6 +101,7 @@ class TaskRunner:
         self._readiness = readiness
         self.reloader = reloader
         self.role_monitor: RoleMonitor | None = None
+        self.password_setter: PasswordSetter | None = None
         self.status = status
         self._controller = controller
         self._now = now
@@ -173,6 +175,8 @@ class TaskRunner:
                 await self._controller.prepare()
             case ControllerCall.START:
                 await self._controller.start()
+                if self.password_setter is not None and (container_id := self.container_id):
+                    await self.password_setter.attempt(container_id)
             case ControllerCall.WAIT:
                 await self._wait()
                 return 0
@@ -193,12 +197,16 @@ class TaskRunner:
             waits.append(self._readiness.watch(container_id, self._report_readiness))
         if self.role_monitor is not None and (container_id := self.container_id):
             waits.append(self.role_monitor.watch(container_id))
+        if (setter := self.password_setter) and (container_id := self.container_id):
+            waits.append(setter.watch(container_id, self.role_monitor, self._report_password))
         await (wait_first(*waits) if len(waits) > 1 else waits[0])
 
     async def _advance(self, step: TaskStep, exit_code: int | None) -> None:
-        await self._set_status(
-            replace(self.status, State=step.state, Message=step.message), exit_code
-        )
+        status = replace(self.status, State=step.state, Message=step.message)
+        # The problem is stored with the status, so that no report has the task running without it.
+        if (setter := self.password_setter) and status.Err != UNHEALTHY:
+            status = replace(status, Err=setter.problem if step.state is TaskState.RUNNING else "")
+        await self._set_status(status, exit_code)
 
     async def _fail(self, error: SkepError) -> None:
         state = get_failure_state(self.status.State)
@@ -218,6 +226,11 @@ class TaskRunner:
         """Report that the container is unhealthy: it still runs, but gets no new connections."""
         self.status = replace(self.status, Timestamp=self._now(), Err=UNHEALTHY)
         await self._on_status(self.task, self.status)
+
+    async def _report_password(self, problem: str) -> None:
+        if self.status.Err not in (problem, UNHEALTHY):
+            self.status = replace(self.status, Err=problem)
+            await self._on_status(self.task, self.status)
 
     async def _report_reload(self, reload: ReloadStatus) -> None:
         # Keep the timestamp: clients display it as the time when the task started running.

@@ -15,6 +15,7 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
+from agent.databases.passwords import PasswordSetter, RunScript
 from agent.executor.core.assignments import Assignments, AssignmentsMessage, RunningTask
 from agent.executor.core.task_to_container import (
     TaskContainer,
@@ -54,6 +55,7 @@ from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.replication import has_role_probe
 from skep.api.readiness import list_client_ports
+from skep.api.recipes.declared import find_database
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork
@@ -102,6 +104,7 @@ class WorkerEnv:
     volumes: NodeVolumes | None = None
     probes: PortProbes | None = None
     replication: ReplicationEnv | None = None
+    run_script: RunScript | None = None
     add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
 
@@ -380,6 +383,10 @@ class TaskWorker:
         )
         if self._env.replication is not None and has_role_probe(task.ServiceLabels):
             runner.role_monitor = RoleMonitor(self._env.replication, task, self._report_again)
+        database = find_database(task.Spec, task.ServiceLabels)
+        is_replica = ONE_OFF_LABEL not in task.ServiceLabels
+        if self._env.run_script and database and database.passwords and is_replica:
+            runner.password_setter = PasswordSetter(self._env.run_script, self._env.clock, database)
         self._runners[task.ID] = runner
         return runner
 

@@ -15,6 +15,7 @@ from skep.api.writers import (
     WriterKind,
     build_accesses,
     find_bound_folder,
+    get_server_mark,
     get_writer_image,
 )
 
@@ -47,6 +48,7 @@ def to_writer(record: ContainerRecord) -> Writer:
         image=get_writer_image(record.config.Image, labels),
         command=(record.path, *record.args),
         accesses=build_accesses(record.config.Image, mounts, labels),
+        is_declared_server=get_server_mark(labels),
     )
 
 

@@ -17,6 +17,7 @@ from manager.loops.delay_queue import DelayQueue
 from manager.orchestrator.claims.core.consumers import list_claim_services
 from manager.orchestrator.core.actions import Action
 from manager.orchestrator.core.apply_actions import apply_actions
+from manager.orchestrator.core.database_passwords import list_client_ids
 from manager.orchestrator.core.dependencies import Dependents
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
@@ -63,6 +64,7 @@ from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.ids import new_object_id
+from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.services import REBALANCE
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
@@ -302,6 +304,8 @@ class OrchestrateLoop:
         )
         if index is not None and len(index.changed) == MAX_SLOTS_PER_PASS:
             self._queue.add(service_id)  # refresh now, so that the next real change is not delayed
+        if DATABASE.is_set(task.service_labels):
+            self._enqueue(list_client_ids(self._store.view(), task))
         if self._dependents:
             if _may_unblock_dependents(event.old, task):
                 self._enqueue(self._dependents.find(task.service_name))

@@ -15,6 +15,10 @@ from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import check_certificate_secret
 from manager.gateway.core.maintenance import check_page_config
 from manager.gateway.core.offline_nodes import list_password_warnings
+from manager.orchestrator.core.database_passwords import (
+    changes_client_password,
+    list_password_variables,
+)
 from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
@@ -66,13 +70,23 @@ def distribute_version(
         for older in list_older_versions(rows, version.spec.Name)
     }
     services: list[Service] = _update_services(tx, new_ids, author)
+    warnings = warnings or describe_expired(current, tx.now_ns)
+    warnings += [
+        f"the database {spec.Name} restarts with the new password: clients that take it from "
+        "elsewhere need it too"
+        for spec in (service.spec for service in services)
+        if list_password_variables(spec)
+        and changes_client_password(
+            tx, spec.TaskTemplate, _with_new_ids(spec, new_ids).TaskTemplate
+        )
+    ]
     return RotateResponse(
         ID=current.id,
         Version=get_number(rows, current),
         Services=sorted(names.union(service.spec.Name for service in services)),
         Jobs=sorted(service.spec.Name for service in services if service.job is not None),
         Unchanged=not is_new,
-        Warnings=warnings or describe_expired(current, tx.now_ns),
+        Warnings=warnings,
     )
 
 
@@ -132,7 +146,9 @@ def _rotate_service(
         updated = replace(updated, update_status=service.update_status)
     elif rollout is None and has_unfinished_update(service):
         updated = _keep_rollback_target(service, updated, new_ids)
-    record_service_change(tx, service, tx.services.update(updated), author)
+    # A rollout's stable tasks would keep a password that their database no longer accepts.
+    is_urgent = changes_client_password(tx, service.spec.TaskTemplate, updated.spec.TaskTemplate)
+    record_service_change(tx, service, tx.services.update(updated), author, skips_rollout=is_urgent)
 
 
 def _has_failed_change(service: Service) -> bool:

@@ -12,7 +12,8 @@
     secrets_and_configs.py  write a stack's secrets and configs
     credentials.py          keep replaced secrets from returning
     variables.py            do the same for credentials in plain variables
-    new_credentials.py      decide whether an undone deploy keeps its new credentials
+    core/new_credentials.py decide whether an undone deploy keeps its new credentials;
+                            core/kept_credentials.py writes them into its baseline
     changeset.py            collect the changes, warnings and errors of those writes
     phases.py               split the writes into steps (core/phases.py, core/pulls.py)
     core/backups.py         back up volumes before anything changes

@@ -6,12 +6,11 @@ The warnings are *hazards*: risks that the deploy plan shows, each with a remedy
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from msgspec.structs import replace
 
 from manager.gateway.core.offline_nodes import find_password_secret
-from manager.orchestrator.claims.core.hazards import runs_database
+from manager.orchestrator.claims.core.hazards import serves_database
+from manager.orchestrator.core.database_passwords import list_password_ids
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.expiry import inherit_labels
@@ -27,9 +26,7 @@ from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hazards.databases import is_init_variable
 from manager.stacks.core.hotfix import find_in_progress, is_replaced_by_active_deploy
-from manager.stacks.core.members import take_snapshot
-from manager.stacks.variables import with_deployed_variables
-from manager.state.core.secret_references import replace_version_ids
+from manager.stacks.core.kept_credentials import with_deployed_secrets
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
@@ -54,7 +51,6 @@ from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
-from skep.api.types.contents import Cause
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
@@ -124,7 +120,7 @@ def keep_guard_secrets(changeset: Changeset, revision: StackRevision) -> StackRe
     An earlier password file could admit a user whom the deploy has removed.
     """
     tx = changeset.tx
-    secret_ids = _list_password_ids(tx)
+    secret_ids = _list_guard_ids(tx)
     changeset.kept_ids |= secret_ids
     kept = with_deployed_secrets(tx, revision, secret_ids)
     changeset.notes += [
@@ -133,56 +129,6 @@ def keep_guard_secrets(changeset: Changeset, revision: StackRevision) -> StackRe
         if old.id != new.id
     ]
     return kept
-
-
-def with_deployed_secrets(
-    tx: Transaction, revision: StackRevision, only_ids: Collection[str] | None = None
-) -> StackRevision:
-    """Return the revision, updated so that a rollback keeps the secret values deployed so far.
-
-    only_ids:  the current versions to keep; None for all, and for plain variables too.
-    """
-    if only_ids is None:
-        revision = with_deployed_variables(tx, revision, take_snapshot(tx, revision.stack))
-    current_by_old_id: dict[str, Secret] = {}
-    for saved in revision.baseline.contents:
-        version = tx.secrets.get(saved.id)
-        current = version and tx.secrets.find(name=get_original_name(version))
-        if current and current.id != saved.id and (only_ids is None or current.id in only_ids):
-            current_by_old_id[saved.id] = current
-    new_ids = {old_id: current.id for old_id, current in current_by_old_id.items()}
-    earlier_ids = _map_kept_versions(tx, revision.baseline) if only_ids is None else {}
-
-    def keep(saved: SavedService) -> SavedService:
-        template = replace_version_ids(saved.spec.TaskTemplate, earlier_ids | new_ids)
-        return replace(saved, spec=replace(saved.spec, TaskTemplate=template))
-
-    baseline = replace(
-        revision.baseline,
-        services={name: keep(saved) for name, saved in revision.baseline.services.items()},
-        contents=[
-            SavedContent(current_by_old_id[saved.id].id, current_by_old_id[saved.id].spec.Labels)
-            if saved.id in current_by_old_id
-            else saved
-            for saved in revision.baseline.contents
-        ],
-    )
-    created_ids = [id_ for id_ in revision.created_ids if id_ not in new_ids.values()]
-    return replace(revision, baseline=baseline, created_ids=created_ids)
-
-
-def _map_kept_versions(tx: Transaction, baseline: StackSnapshot) -> dict[str, str]:
-    """Map the secrets of a later step's services to the versions that earlier steps have kept."""
-    kept_ids = {saved.id for saved in baseline.contents}
-    return {
-        old_id: newest.id
-        for saved in baseline.services.values()
-        for old_id, newest in find_newest_versions(tx, saved.spec.TaskTemplate).items()
-        if isinstance(newest, Secret)
-        and newest.id in kept_ids
-        and newest.records
-        and newest.records[-1].cause is Cause.STACK_DEPLOY
-    }
 
 
 def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
@@ -225,8 +171,10 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             message = (
                 f"its rotation has failed: it returns to the value of version {earlier_version}"
             )
-    elif not _list_consumers(tx, current) and current.id in _list_password_ids(tx):
+    elif not _list_consumers(tx, current) and current.id in _list_guard_ids(tx):
         return  # only the gateway reads it
+    elif _is_database_password(tx, current):
+        return  # core/hazards/passwords.py judges it
     else:
         stateful_services = [
             service.spec.Name
@@ -243,7 +191,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             f"it gets another value{variables_note}, and {consumer} may still have the present one"
         )
         remedy = f"if it is a password, {_DATABASE_HINT}"
-        if changeset.restores_secrets is not False and current.id not in _list_password_ids(tx):
+        if changeset.restores_secrets is not False and current.id not in _list_guard_ids(tx):
             remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
     _add_hazard(changeset, f"secret {name}", message, remedy)
 
@@ -253,7 +201,9 @@ def add_variable_hazards(changeset: Changeset) -> None:
 
     core/hazards/databases.py judges the variables of a known database, which its clients share.
     """
-    has_database = any(runs_database(s.spec) for s in list_services(changeset.tx, changeset.stack))
+    has_database = any(
+        serves_database(s.spec) for s in list_services(changeset.tx, changeset.stack)
+    )
     for change in changeset.changes:
         names = [
             name
@@ -320,6 +270,12 @@ def _changes_only_settings(changeset: Changeset, current: Secret, data: bytes) -
         and _is_env_file(changeset.tx, current)
         and differs_only_in_settings(current.spec.Data, data)
     )
+
+
+def _is_database_password(tx: Transaction, current: Secret) -> bool:
+    specs = (service.spec for service in _list_consumers(tx, current))
+    is_source = any(current.id in list_password_ids(s.TaskTemplate, s.Labels) for s in specs)
+    return is_source and not _is_env_file(tx, current)
 
 
 def _is_env_file(tx: Transaction, current: Secret) -> bool:
@@ -402,7 +358,7 @@ def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> 
     )
 
 
-def _list_password_ids(tx: Transaction) -> set[str]:
+def _list_guard_ids(tx: Transaction) -> set[str]:
     """Return the ids of the secrets whose passwords guard a service."""
     guarded = tx.services.by(label=HTTP_BASIC_AUTH.name)
     return {secret.id for service in guarded if (secret := find_password_secret(tx, service))}

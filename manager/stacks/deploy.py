@@ -29,13 +29,13 @@ from manager.stacks.core.first_starts import (
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.new_credentials import record_choice
 from manager.stacks.core.plan_notes import iter_plan_notes
 from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.hazards import add_deploy_hazards, require_acceptance
 from manager.stacks.image_volumes import warn_of_unfetched_mounts
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
-from manager.stacks.new_credentials import record_choice
 from manager.stacks.phases import divide_into_steps, simulate_steps
 from manager.stacks.same_node import check_same_node
 from manager.stacks.transitions import start_revision

@@ -15,17 +15,21 @@ from manager.stacks.core.hazards.addresses import Specs, iter_host_hazards, iter
 from manager.stacks.core.hazards.checkout import find_checkout_hazard
 from manager.stacks.core.hazards.databases import iter_database_hazards
 from manager.stacks.core.hazards.mounts import iter_mount_hazards, iter_removal_hazards
-from manager.stacks.core.hazards.variables import hide_contents
+from manager.stacks.core.hazards.passwords import (
+    iter_lockout_hazards,
+    iter_rollout_hazards,
+    map_password_changes,
+)
 from manager.stacks.core.history import list_deployed_commits
 from manager.stacks.core.members import take_snapshot
-from manager.stacks.new_credentials import review_password_changes
 from manager.stacks.renames import check_renamed_project, iter_empty_successor_hazards
 from manager.state.objects.stack import StackSnapshot
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.variables import hide_contents
 from manager.state.queries.volume_ids import VolumeID
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
+from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, KEPT_VARIABLES
 from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, describe_stop, list_unaccepted
 from skep.api.types.stacks import StackDeployRequest
@@ -54,7 +58,7 @@ def add_deploy_hazards(
         before = _hide_unreadable(changeset, rights, before)
         after = _hide_unreadable(changeset, rights, after)
     _add_data_hazards(changeset, before, after)
-    review_password_changes(changeset, before, after)
+    _review_password_changes(changeset, before, after)
     removed = [s for n, s in before.items() if n not in after and n not in changeset.successors]
     changeset.hazards += iter_removal_hazards(tx, removed, after.values())
     declared = {spec.Name for spec in request.Spec.Services}
@@ -100,6 +104,17 @@ def require_acceptance(
         for name in accepted
         if name not in hazards
     ]
+
+
+def _review_password_changes(changeset: Changeset, before: Specs, after: Specs) -> None:
+    changes = map_password_changes(changeset.tx, before, after)
+    changeset.hazards += iter_lockout_hazards(changeset.tx, changes, after)
+    if changeset.defaults.includes(KEPT_VARIABLES):
+        changeset.changed_databases = [n for n, c in changes.items() if c.has_manual_password]
+    else:
+        changes = {name: change for name, change in changes.items() if change.passwords}
+    in_rollout = [change.Name for change in changeset.changes if change.Strategy]
+    changeset.hazards += iter_rollout_hazards(before, after, changes, in_rollout)
 
 
 def _list_specs(changeset: Changeset, baseline: StackSnapshot) -> tuple[Specs, Specs]:

@@ -12,7 +12,7 @@ from manager.state.queries.mounts import list_mounts
 from manager.trust.core.checks import get_image
 from skep.api.anonymous_volumes import SCRATCH_DIRECTORIES
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
-from skep.api.databases import get_program_image, is_database
+from skep.api.databases import is_database
 from skep.api.labels.table.services import BUILT_FILES, VOLUME_FROM_IMAGE
 from skep.api.mount_targets import clean_target
 from skep.api.types.containers import Mount
@@ -48,9 +48,9 @@ def report_hidden_files(changeset: Changeset, specs: Iterable[ServiceSpec]) -> N
 
 
 def _iter_hidden_files(changeset: Changeset, spec: ServiceSpec) -> Iterator[VolumeFiles]:
-    image = get_program_image(get_image(spec), spec.Labels)
+    image = get_image(spec)
     for files in parse_built_files(BUILT_FILES.read(spec.Labels)):
-        is_data = is_database(image, files.Path) or _DATA_FOLDER.search(files.Path)
+        is_data = is_database(image, files.Path, spec.Labels) or _DATA_FOLDER.search(files.Path)
         if not is_data and _is_filled_once(changeset, spec, files):
             yield files
 

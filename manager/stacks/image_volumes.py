@@ -18,7 +18,7 @@ from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import get_node_name
 from manager.trust.core.checks import get_image
 from manager.upgrades.core.features import Feature, FeatureUnavailable, get_schema
-from skep.api.databases import get_program_image, is_database
+from skep.api.databases import is_database
 from skep.api.image_mounts import iter_mounted_images
 from skep.api.labels.table.services import VOLUME_FROM_IMAGE
 from skep.api.types.containers import ImageOptions, Mount
@@ -80,7 +80,7 @@ def _find_origin(
         raise label.error(f"{name} must mount the whole volume once, at the path of the files")
     if stored := changeset.tx.services.find(name=owner.Name):
         owner = inherit_stored_fields(stored.spec, owner)
-    if is_database(get_program_image(get_image(owner), owner.Labels), mounts[0].Target):
+    if is_database(get_image(owner), mounts[0].Target, owner.Labels):
         raise label.error(f"{name} keeps a database there: remove the label")
     if "@" not in get_image(owner):
         raise label.error(f"the image of {name} has no digest: let the deploy resolve or build it")

@@ -20,10 +20,10 @@ from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.backups import plan_backups
 from manager.stacks.core.hotfix import list_related_version_ids
+from manager.stacks.core.kept_credentials import with_deployed_secrets
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
 from manager.stacks.core.pulls import plan_pulls
-from manager.stacks.credentials import with_deployed_secrets
 from manager.stacks.secrets_and_configs import get_kind
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows

@@ -32,11 +32,15 @@ from manager.stacks.core.history import (
 from manager.stacks.core.hotfix import find_in_progress
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.new_credentials import (
+    choose_credentials,
+    iter_abort_hazards,
+    record_choice,
+)
 from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.hazards import HazardsNotAccepted, add_rollback_hazards, require_acceptance
 from manager.stacks.images import StackImages, check_snapshot_images
-from manager.stacks.new_credentials import choose_credentials, iter_abort_hazards, record_choice
 from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot

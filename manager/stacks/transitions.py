@@ -20,14 +20,15 @@ from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.first_starts import list_interruptions, list_spared_services
 from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
 from manager.stacks.core.hotfix import list_written_services, mark_superseded, take_over
+from manager.stacks.core.kept_credentials import with_deployed_secrets
 from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
+from manager.stacks.core.new_credentials import choose_credentials
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.core.started_jobs import describe_completed_jobs
 from manager.stacks.core.watch import begin_watch, end_watch, with_release_checks
-from manager.stacks.credentials import keep_guard_secrets, with_deployed_secrets
-from manager.stacks.new_credentials import choose_credentials
+from manager.stacks.credentials import keep_guard_secrets
 from manager.stacks.phases import write_step
 from manager.stacks.secrets_and_configs import get_kind
 from manager.stacks.variables import find_same_code

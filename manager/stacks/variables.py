@@ -47,19 +47,6 @@ def keep_variables(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapsh
     return replace(snapshot, services=services)
 
 
-def with_deployed_variables(
-    tx: Transaction, revision: StackRevision, deployed: StackSnapshot
-) -> StackRevision:
-    """Return the revision, updated so that a rollback keeps the credentials of `deployed`."""
-    if not revision.defaults.includes(KEPT_VARIABLES):
-        return revision
-    baseline = revision.baseline.services
-    present = {name: saved.spec for name, saved in deployed.services.items()}
-    history = CredentialHistory(tx, revision.stack, present, [s.spec for s in baseline.values()])
-    services = {name: replace(s, spec=history.keep(s.spec)) for name, s in baseline.items()}
-    return replace(revision, baseline=replace(revision.baseline, services=services))
-
-
 def find_same_code(tx: Transaction, stack: str, current: StackSnapshot) -> StackRevision | None:
     """Return the last deployed revision, if the stack differs from it only in credentials."""
     deployed = [r for r in list_revisions(tx, stack) if r.state is DeployState.DEPLOYED]

@@ -11,9 +11,10 @@ from manager.orchestrator.core.kept_secrets import with_current_secrets
 from manager.orchestrator.core.updater import has_unfinished_update
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hazards.failed_credentials import describe_kept_credentials
+from manager.stacks.core.kept_credentials import with_deployed_secrets
 from manager.stacks.core.machine import fail
 from manager.stacks.core.watch import WatchVerdict, end_watch
-from manager.stacks.credentials import keep_credentials, with_deployed_secrets
+from manager.stacks.credentials import keep_credentials
 from manager.stacks.transitions import store_revision, undo_deploy, with_rollback
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import SavedService, StackRevision

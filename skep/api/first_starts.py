@@ -10,7 +10,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from skep.api.databases import is_database, is_database_server
+from skep.api.databases import get_program_image, is_database, is_database_server
+from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.process.times import MINUTE_NS, parse_duration_ns
 
 FIRST_START_LABEL: Final = "internal.skep.first-start"
@@ -31,8 +32,14 @@ _IMAGE_WITH_INIT_SCRIPTS: Final = re.compile(
 )
 
 
-def initializes_database(image: str, command: Sequence[str], target: str) -> bool:
+def initializes_database(
+    image: str, command: Sequence[str], target: str, labels: Mapping[str, str]
+) -> bool:
     """Return whether a container creates a database in a new mount, once and in several steps."""
+    if kind := DATABASE.find(labels):
+        is_server = is_database_server(image, command, labels)
+        return is_server and kind is not DatabaseKind.REDIS and is_database(image, target, labels)
+    image = get_program_image(image, labels)
     has_init_scripts = bool(_IMAGE_WITH_INIT_SCRIPTS.search(image)) or is_database("", target)
     is_server = is_database_server(image, command) or not command
     return has_init_scripts and is_server and is_database(image, target)

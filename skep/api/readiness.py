@@ -43,9 +43,11 @@ def is_web_server(command: Sequence[str]) -> bool:
     return _WEB_SERVER.search(" ".join(command)) is not None
 
 
-def list_web_ports(image: str, command: Sequence[str], ports: Collection[int]) -> set[int]:
+def list_web_ports(
+    image: str, command: Sequence[str], ports: Collection[int], labels: Mapping[str, str]
+) -> set[int]:
     """Guess which of a container's ports speak HTTP. A second port may belong to a debugger."""
-    if is_database_server(image, command):
+    if is_database_server(image, command, labels):
         return set()
     return set(ports) if len(ports) == 1 and is_web_server(command) else set(ports) & _WEB_PORTS
 

@@ -20,8 +20,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.databases import is_database, is_database_server
+from skep.api.databases import find_declared_server, is_database, is_database_server
 from skep.api.errors import Conflict
+from skep.api.labels.table.databases import DATABASE, DATABASE_PATH
 from skep.api.labels.table.services import BUILT_DATABASE, SHARED_FOLDERS, VOLUME_USE
 from skep.api.mount_targets import clean_target, is_system_path
 from skep.api.types.claims import (
@@ -36,6 +37,8 @@ from skep.api.types.containers import Mount
 
 GUARD_LABELS: Final = (SINGLE_LABEL, EXCLUSIVE_LABEL, PRIVATE_LABEL)
 _DATABASE_LABEL: Final = "internal.skep.built-database"
+_DECLARATION_LABELS: Final = {f"internal.{row}": row.name for row in (DATABASE, DATABASE_PATH)}
+_SERVER_LABEL: Final = "internal.skep.database.server"
 _SHARED_TARGETS_LABEL: Final = "internal.skep.shared-targets"
 
 
@@ -94,6 +97,14 @@ class Writer(Struct, frozen=True, kw_only=True):
     image: str
     command: tuple[str, ...]
     accesses: tuple[WriteAccess, ...]
+    is_declared_server: bool | None = None
+
+    @property
+    def is_server(self) -> bool:
+        """Whether it runs a database server."""
+        if self.is_declared_server is not None:
+            return self.is_declared_server
+        return is_database_server(self.image, self.command)
 
     @property
     def needs_agent(self) -> bool:
@@ -109,7 +120,7 @@ class Writer(Struct, frozen=True, kw_only=True):
         A shell or a backup script often mounts a volume without `:ro`.
         """
         is_short_lived = self.kind is WriterKind.SHORT_LIVED
-        return is_short_lived and not is_database_server(self.image, self.command)
+        return is_short_lived and not self.is_server
 
     def is_in_stack_of(self, other: Writer) -> bool:
         """Return whether two tasks belong to one stack, or to one service."""
@@ -160,7 +171,14 @@ def select_writer_labels(task_labels: Mapping[str, str]) -> dict[str, str]:
         labels[_SHARED_TARGETS_LABEL] = ",".join(targets)
     if base := BUILT_DATABASE.read(task_labels):
         labels[_DATABASE_LABEL] = base
-    return labels
+    if (is_server := find_declared_server(task_labels)) is not None:
+        labels[_SERVER_LABEL] = "true" if is_server else ""
+    return labels | {k: task_labels[n] for k, n in _DECLARATION_LABELS.items() if n in task_labels}
+
+
+def get_server_mark(labels: Mapping[str, str]) -> bool | None:
+    """Return `Writer.is_declared_server`, given the result of `select_writer_labels`."""
+    return bool(labels[_SERVER_LABEL]) if _SERVER_LABEL in labels else None
 
 
 def get_writer_image(image: str, labels: Mapping[str, str]) -> str:
@@ -198,6 +216,7 @@ def build_accesses(
     single, exclusive, private, shared_targets = (
         labels.get(key, "").split(",") for key in (*GUARD_LABELS, _SHARED_TARGETS_LABEL)
     )
+    declaration = {name: labels[key] for key, name in _DECLARATION_LABELS.items() if key in labels}
     accesses: list[WriteAccess] = []
     for mount in mounts:
         is_folder, target = mount.source.startswith("/"), clean_target(mount.target)
@@ -206,7 +225,7 @@ def build_accesses(
             WriteAccess(
                 source=source,
                 location=posixpath.normpath(f"{base}/{mount.subpath}"),
-                is_database=is_database(get_writer_image(image, labels), target),
+                is_database=is_database(get_writer_image(image, labels), target, declaration),
                 is_shared=mount.is_shared or (is_folder and target in shared_targets),
                 is_single=source in single or source in exclusive,
                 is_exclusive=source in exclusive,
@@ -231,7 +250,7 @@ def is_same_program(first: Writer, second: Writer) -> bool:
     """Return whether two writers are both database servers, or run one image with one command."""
     if first.command == second.command and _is_same_image(first.image, second.image):
         return True
-    return all(is_database_server(writer.image, writer.command) for writer in (first, second))
+    return first.is_server and second.is_server
 
 
 def is_permitted(writer: Writer, access: WriteAccess, rival: Writer, held: WriteAccess) -> bool:

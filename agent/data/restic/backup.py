@@ -117,7 +117,7 @@ class _VolumeBackup:
         step, spec, progress = self._step, self._spec, self._progress
         warnings, entry_count = list[str](), 0
         if step.Dump:
-            summary = await _save_dump(self._restic, commands, step, spec, progress)
+            summary, warnings = await _save_dump(self._restic, commands, step, spec, progress)
         else:
             summary, found = await _save_files(self._env, self._files, step, spec, progress)
             warnings = await list_backup_losses(found)
@@ -181,19 +181,22 @@ async def _save_dump(
     step: BackUpVolume,
     spec: SnapshotSpec,
     progress: StepProgress,
-) -> BackupSummary:
+) -> tuple[BackupSummary, list[str]]:
+    warnings: list[str] = []
+
     async def produce(write: Write) -> None:
         async def count(chunk: bytes) -> None:
             await write(chunk)
             progress.done_bytes += len(chunk)
 
         progress.done_bytes = 0
-        await commands.dump(step.Dump, count)
+        warnings[:] = await commands.dump(step.Dump, count)
         if not progress.done_bytes:
             raise CommandFailed("the dump command printed nothing: it must write to stdout")
 
     summary = await restic.back_up_stream(DUMP_FILE, produce, spec)
-    return replace(summary, total_files_processed=1, total_bytes_processed=progress.done_bytes)
+    summary = replace(summary, total_files_processed=1, total_bytes_processed=progress.done_bytes)
+    return summary, warnings
 
 
 async def _save_receipt(restic: Restic, spec: SnapshotSpec, snapshot_id: str) -> None:

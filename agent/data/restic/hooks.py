@@ -55,9 +55,10 @@ class BackupCommands:
         self._path = path
         self._entry = entry
 
-    async def dump(self, script: str, write: Write) -> None:
-        """Pass the output of a dump command to `write`. Errors: CommandFailed."""
-        await self._run(ShellCommand("the dump command", script, DUMP_SILENCE_S, write, self.save))
+    async def dump(self, script: str, write: Write) -> list[str]:
+        """Run the dump command, and return its warnings. Errors: CommandFailed."""
+        command = ShellCommand("the dump command", script, DUMP_SILENCE_S, write, self.save)
+        return await run_in_container(self._env.containers, self._entry.container_id, command)
 
     async def run_before(self, script: str) -> None:
         """Run the first hook. Errors: CommandFailed."""

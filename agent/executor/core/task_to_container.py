@@ -18,6 +18,7 @@ from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
+from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
@@ -64,6 +65,7 @@ class TaskContainer(Struct, frozen=True):
     ports: tuple[PortConfig, ...] = ()
     prefers_init: bool = False
     stack: str = ""
+    database: DeclaredDatabase | None = None
 
 
 def build_task_container(
@@ -104,7 +106,13 @@ def build_task_container(
     stack = task.ServiceLabels.get(NAMESPACE_LABEL, "")
     owner = task.Owner or stack  # old managers omit Owner
     container = TaskContainer(
-        task_name(task), request, owner, task.Confinement, tuple(task.Ports), stack=stack
+        task_name(task),
+        request,
+        owner,
+        task.Confinement,
+        tuple(task.Ports),
+        stack=stack,
+        database=find_database(replace(task.Spec, ContainerSpec=spec), task.ServiceLabels),
     )
     if TRIAL_LABEL in task.ServiceLabels:
         return _as_trial(container, host_config)

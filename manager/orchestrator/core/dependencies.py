@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.database_passwords import describe_awaited_password
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
@@ -130,11 +131,14 @@ def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
     """Return why a service's new tasks must wait: for unmet dependencies, or for a down node.
 
     Dependencies apply only to deploys and updates: a release that has run never waits for them.
-    Any update also waits for a down node whose tasks could not reach the new tasks (anchors.py).
+    Any update also waits for a down node whose tasks could not reach the new tasks (anchors.py),
+    and for the database whose new password it brings.
     """
     unmet = "" if service.is_removed else describe_unmet_conditions(view, service)
     if unmet and not has_started(view, service):
         return DependencyWait(unmet, is_for_node=False, has_unmet_conditions=True)
+    if database := describe_awaited_password(view, service):
+        return DependencyWait(database, is_for_node=False, has_unmet_conditions=bool(unmet))
     node = describe_awaited_node(view, service)
     return DependencyWait(node, is_for_node=bool(node), has_unmet_conditions=bool(unmet))
 

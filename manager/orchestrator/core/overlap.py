@@ -41,7 +41,7 @@ from manager.state.queries.stacks import has_stack_default, list_services
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.behavior_changes.v0_5 import CLIENTS_THROUGH_JOBS
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.databases import get_program_image, is_database
+from skep.api.databases import is_database
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
@@ -162,18 +162,28 @@ def check_overlap(
         return []
     if not (source := _find_exclusive_mount(state, service, consumer)):
         return []
-    is_named = any(
-        m.source == source and m.kind is DataKind.VOLUME for m in consumer.in_slot(1).mounts
+    mount = next((m for m in consumer.in_slot(1).mounts if m.source == source), None)
+    hazard, remedy = (
+        f"would run two tasks on {describe_data(source)}",
+        _suggest_overlap(spec, mount),
     )
-    remedy = (
-        "if that is safe, as for uploads, give the volume the label skep.volume=shared"
-        if is_named
-        else "if each task may start with its own, give the service the label skep.stateful=false"
-    )
-    hazard = f"would run two tasks on {describe_data(source)}"
     if strategy is not Strategy.ROLLING:
-        raise InvalidSpec(f"a {strategy} rollout {hazard}: use rolling updates; or, {remedy}")
-    return [f"its old task stops first, since the order start-first {hazard}: {remedy}"]
+        advice = "; or, ".join(filter(None, ("use rolling updates", remedy)))
+        raise InvalidSpec(f"a {strategy} rollout {hazard}: {advice}")
+    advice = remedy or "write stop-first, since a database has one writer"
+    return [f"its old task stops first, since the order start-first {hazard}: {advice}"]
+
+
+def _suggest_overlap(spec: ServiceSpec, mount: DataMount | None) -> str:
+    """Return how to permit two tasks on a mount, or on the image's volume; "" for a database."""
+    container = spec.TaskTemplate.ContainerSpec
+    if is_database(
+        container.Image if container else "", mount.target if mount else "", spec.Labels
+    ):
+        return ""
+    if mount is not None and mount.kind is DataKind.VOLUME:
+        return "if that is safe, as for uploads, give the volume the label skep.volume=shared"
+    return "if each task may start with its own, give the service the label skep.stateful=false"
 
 
 def find_exclusive_source(state: State, service: Service) -> str:
@@ -215,7 +225,7 @@ def holds_database(spec: ServiceSpec, mount: DataMount) -> bool:
     """Return whether a mount that all replicas have in common holds a database's files."""
     image = spec.TaskTemplate.ContainerSpec.Image if spec.TaskTemplate.ContainerSpec else ""
     # Replicas with a named volume each keep their databases there.
-    return is_database(get_program_image(image, spec.Labels), mount.target) and not any(
+    return is_database(image, mount.target, spec.Labels) and not any(
         other.is_per_slot and other.kind is not DataKind.ANONYMOUS
         for other in list_data_mounts(spec, 1)
     )

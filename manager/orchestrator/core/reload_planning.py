@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.database_passwords import list_password_ids
 from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft
@@ -65,7 +66,8 @@ def _with_new_references(
     if old_ids.keys() != new_ids.keys():
         return None
     replaced_ids = {id_ for target, id_ in old_ids.items() if id_ != new_ids[target]}
-    if not replaced_ids.isdisjoint(list_variable_source_ids(old, labels)):
+    # A declared database sets its passwords when a task starts.
+    if replaced_ids & (list_variable_source_ids(old, labels) | list_password_ids(old, labels)):
         return None
     return replace(old, ContainerSpec=replace(before, Secrets=after.Secrets, Configs=after.Configs))
 

@@ -9,7 +9,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from msgspec.structs import replace
+
 from manager.orchestrator.core.blocked_update import get_blocked_reason
+from manager.orchestrator.core.database_passwords import (
+    describe_awaited_password,
+    lacks_password,
+    list_password_variables,
+)
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.reload_progress import (
@@ -29,6 +36,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_disk_fault, is_up
 from manager.state.queries.rollouts import active_rollout, is_halted, stable_service
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
@@ -47,10 +55,20 @@ def assess_rotation(
     """Return each service's progress towards a version. `other_ids` are the other versions."""
     all_ids = {version_id, *other_ids}
     services = sorted(list_services_using(view, all_ids), key=lambda service: service.spec.Name)
+    services = [
+        s for s in services if s.job is None and references_any(s.spec.TaskTemplate, all_ids)
+    ]
+    pairs = [(s, _assess_service(view, s, set(other_ids), now_ns)) for s in services]
+    has_failed_database = any(
+        rotation.State in (RotationState.HALTED, RotationState.ROLLED_BACK)
+        for service, rotation in pairs
+        if list_password_variables(service.spec)
+    )
     return [
-        _assess_service(view, service, set(other_ids), now_ns)
-        for service in services
-        if service.job is None and references_any(service.spec.TaskTemplate, all_ids)
+        replace(rotation, State=RotationState.HALTED)
+        if has_failed_database and describe_awaited_password(view, service)
+        else rotation
+        for service, rotation in pairs
     ]
 
 
@@ -90,9 +108,10 @@ def _compute_state(
         return RotationState.HALTED, message
     ready_count = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)
     summary = _summarize(tasks, ready_count)
-    awaits_first_task = (
-        not view.tasks.count(service=service.id) and count_wanted_tasks(view, service) > 0
-    )
+    # Only a running task of a database shows that its server accepts the password.
+    is_database = list_password_variables(service.spec)
+    task_count = len(tasks) if is_database else view.tasks.count(service=service.id)
+    awaits_first_task = not task_count and count_wanted_tasks(view, service) > 0
     # Do not wait for an unrelated rollout to end, only for its tasks to get the new version.
     if (
         ready_count == len(tasks)
@@ -102,6 +121,15 @@ def _compute_state(
         return RotationState.DONE, summary
     stall_reason = _find_stall_reason(view, service, tasks)
     is_stuck = idle_ns > (BLOCKED_TIMEOUT_NS if stall_reason else NO_PROGRESS_TIMEOUT_NS)
+    if any(
+        TaskReason.PASSWORD_REFUSED in task.reasons
+        for task in tasks
+        if not references_any(task.spec, other_ids)
+    ):
+        is_stuck = True
+    elif any(map(lacks_password, tasks)) or describe_awaited_password(view, service):
+        # A replication group needs a switchover first. The database's own state shows a failure.
+        is_stuck = idle_ns > NO_PROGRESS_TIMEOUT_NS
     reason = stall_reason or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
     awaited = (task for task in tasks if not _is_ready(service, task, other_ids, now_ns))
@@ -146,7 +174,7 @@ def _is_ready(service: Service, task: Task, other_ids: set[str], now_ns: int) ->
     """
     monitor_ns = update_policy(service.spec, is_rollback=False).monitor_ns
     is_stable = not task.consecutive_early_exits or now_ns >= task.running_ns + monitor_ns
-    is_settled = is_stable and not is_reloading(task)
+    is_settled = is_stable and not is_reloading(task) and not lacks_password(task)
     return is_healthy(task) and is_settled and other_ids.isdisjoint(list_notified_ids(task))
 
 

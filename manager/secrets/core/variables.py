@@ -10,7 +10,9 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from manager.orchestrator.core.database_passwords import list_password_variables
 from manager.state.core.transaction import Transaction
+from manager.state.queries.variables import read_variables
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.credential_values import is_setting, list_credentials
 from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
@@ -94,6 +96,7 @@ def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
 
     Values that come from templates, drivers and leases are checked on the node.
     """
+    _check_passwords(tx, spec)
     total_bytes = 0
     for name, source in find_sources(spec.TaskTemplate, spec.Labels).items():
         stored = tx.secrets.get(source.id) or tx.configs.get(source.id)
@@ -121,6 +124,19 @@ def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
             ) from None
         total_bytes += sum(len(f"{name}={value}".encode()) for name, value in variables.items())
         _check_total_size(spec, total_bytes)
+
+
+def _check_passwords(tx: Transaction, spec: ServiceSpec) -> None:
+    """Reject a password that a declared database could not set as it is."""
+    names = list_password_variables(spec)
+    variables = read_variables(tx, spec) if names else {}
+    for name in (name for name in names if name in variables):
+        is_whole_secret = f"{name}_FILE" in variables or name in parse_variables(spec.Labels)
+        if {"\0", "\ufffd"} & {*variables[name]} or (is_whole_secret and not variables[name]):
+            raise InvalidSpec(
+                f"{name} of the database {spec.Name} must be UTF-8 text that is not empty, and "
+                "has no NUL byte"
+            )
 
 
 def _check_total_size(spec: ServiceSpec, total_bytes: int) -> None:

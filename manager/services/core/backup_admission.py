@@ -27,7 +27,7 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.replication import is_replication_group
 from manager.trust.core.checks import get_image
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.databases import get_program_image, is_database
+from skep.api.databases import is_database
 from skep.api.labels.backups import (
     COMMAND_LABELS,
     get_mount_backup_labels,
@@ -47,13 +47,16 @@ from skep.api.labels.table.backups import (
     BACKUP_TIMEZONE,
     BACKUPS,
 )
+from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.volume_use import is_member_state
+from skep.api.mount_targets import clean_target
+from skep.api.recipes.declared import find_database
 from skep.api.types.containers import Mount
 from skep.api.types.services import ServiceSpec
 
 LIVE_COPY_WARNING: Final = (
     "a copy of a running database's files may be unusable: add the labels "
-    f"{BACKUP_DUMP} and {BACKUP_LOAD}, or {BACKUP_STOP}=true"
+    f"{BACKUP_DUMP} and {BACKUP_LOAD}, or {BACKUP_STOP}=true, or declare it with {DATABASE}"
 )
 
 
@@ -254,11 +257,14 @@ def _iter_split_sets(spec: ServiceSpec, settings: Mapping[str, BackupSettings]) 
 
 
 def _is_database_path(spec: ServiceSpec, target: str) -> bool:
-    return is_database(get_program_image(get_image(spec), spec.Labels), target)
+    database = find_database(spec.TaskTemplate, spec.Labels)
+    if database is not None:
+        return any(clean_target(m.Target) == clean_target(target) for m in database.list_mounts())
+    return is_database(get_image(spec), target, spec.Labels)
 
 
 def is_database_of(slot: VolumeConsumer, volume: str) -> bool:
-    """Return whether a slot writes to a volume, and its image or the path suggests a database."""
+    """Return whether a slot writes to a volume, and keeps a database there."""
     return any(
         mount.source == volume and mount.is_written and _is_database_path(slot.spec, mount.target)
         for mount in slot.mounts

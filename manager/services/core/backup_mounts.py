@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.databases import map_recipe_labels
 from manager.state.objects.owners import get_owner
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.replication import is_replication_group
@@ -15,7 +16,7 @@ from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.labels.backups import (
     COMMAND_LABELS,
     get_mount_backup_labels,
-    list_backup_labels,
+    has_backup_settings,
     select_backup_labels,
 )
 from skep.api.labels.registry import LABELS
@@ -51,6 +52,12 @@ class LabelledMount(Struct, frozen=True, kw_only=True):
     is_written: bool
     mount_labels: Labels
     service_labels: Labels
+    recipe_labels: Labels = {}
+
+    @property
+    def has_own_labels(self) -> bool:
+        """Whether a user has written any of the labels."""
+        return bool(self.mount_labels or self.service_labels)
 
     @property
     def is_job(self) -> bool:
@@ -58,11 +65,11 @@ class LabelledMount(Struct, frozen=True, kw_only=True):
         return self.spec.Mode.ReplicatedJob is not None or self.spec.Mode.GlobalJob is not None
 
     @property
-    def priority(self) -> tuple[bool, bool, bool]:
+    def priority(self) -> tuple[bool, ...]:
         """Ranks the services that could run the volume's commands; the lowest runs them."""
         labels = {**self.service_labels, **self.mount_labels}
         has_commands = any(label.is_set(labels) for label in COMMAND_LABELS)
-        return not has_commands, self.is_job, not self.is_written
+        return not has_commands, not self.recipe_labels, self.is_job, not self.is_written
 
 
 def iter_labelled_mounts(
@@ -74,7 +81,7 @@ def iter_labelled_mounts(
         if service.spec.Name not in planned:
             yield from list_labelled_mounts(state, service.spec, get_owner(service))
     for name, spec in planned.items():
-        if spec is not None and list_backup_labels(spec):
+        if spec is not None and has_backup_settings(spec):
             owner = get_owner(state.services.find(name=name))
             yield from list_labelled_mounts(
                 state, spec, owner or spec.Labels.get(NAMESPACE_LABEL, "")
@@ -94,28 +101,31 @@ def iter_volume_mounts(state: State, volume: str) -> Iterator[LabelledMount]:
 def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[LabelledMount]:
     """Return the mounts of one service to which backup labels apply."""
     service_labels = _normalize(select_backup_labels(spec.Labels))
+    image_volumes = [*_iter_image_volumes(state, spec)] if has_backup_settings(spec) else []
+    recipes = map_recipe_labels(spec, [volume for _, volume in image_volumes])
     mounts = [
         LabelledMount(
             volume=volume, spec=spec, owner=owner, slot=slot, target=mount.Target,
             is_written=not mount.ReadOnly,
             mount_labels=_normalize(get_mount_backup_labels(mount)),
             service_labels=service_labels if is_data_volume(mount) else {},
+            recipe_labels=recipes.get(mount.Target, {}),
         )
         for mount in list_mounts(spec.TaskTemplate)
         if mount.Type == "volume"
         for slot, volume in list_volume_names(spec, mount)
     ]  # fmt: skip
-    if image_labels := _derive_image_labels(service_labels, mounts):
+    if (image_labels := _derive_image_labels(service_labels, mounts)) or recipes:
         mounts += [
             LabelledMount(
                 volume=volume, spec=spec, owner=owner, slot=slot, target="", is_written=True,
-                mount_labels={}, service_labels=image_labels,
+                mount_labels={}, service_labels=image_labels, recipe_labels=recipes.get("", {}),
             )
-            for slot, volume in _iter_image_volumes(state, spec)
+            for slot, volume in image_volumes
         ]  # fmt: skip
     if is_replication_group(spec):  # its data is backed up once, under the names of slot 1
         mounts = [mount for mount in mounts if mount.slot <= 1]
-    return [mount for mount in mounts if mount.mount_labels or mount.service_labels]
+    return [mount for mount in mounts if mount.has_own_labels or mount.recipe_labels]
 
 
 def _derive_image_labels(service_labels: Labels, mounts: Sequence[LabelledMount]) -> Labels:

@@ -1,7 +1,8 @@
 """Derive each volume's backup settings from the labels of the services that mount it.
 
 A label on a mount overrides the same label on a service, which overrides the swarm's. A service's
-labels apply to all volumes that it writes to, except caches.
+labels apply to all volumes that it writes to, except caches. The recipe of a declared database
+fills the gaps.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from manager.services.core.backup_mounts import (
     iter_labelled_mounts,
     iter_volume_mounts,
 )
+from manager.services.core.databases import with_recipe_labels
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
@@ -74,11 +76,17 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
     service_name: str = ""
     slot: int = 0
     target: str = ""
+    has_only_recipe: bool = False
 
     @property
     def volume_id(self) -> VolumeID:
         """The volume's identity."""
         return VolumeID(self.volume, self.owner)
+
+    @property
+    def is_labelled(self) -> bool:
+        """Whether a user has given the volume, or a service that mounts it, a backup label."""
+        return bool(self.service_name) and not self.has_only_recipe
 
     @property
     def has_commands(self) -> bool:
@@ -96,7 +104,7 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
             self.owner == other.owner
             and self.repository == other.repository
             and self.schedule == other.schedule
-            and bool(self.service_name) == bool(other.service_name)
+            and self.is_labelled == other.is_labelled
         )
 
 
@@ -121,6 +129,8 @@ def list_backup_settings(
         volume: build_settings(state, volume, own)
         for volume, mounts in group_by_volume(state, iter_labelled_mounts(state, planned)).items()
         if (own := select_own_mounts(state, volume, mounts))
+        # A recipe alone must not bring the default retention, which deletes snapshots.
+        if any(mount.has_own_labels for mount in own)
     }
 
 
@@ -129,7 +139,10 @@ def select_settings(
 ) -> BackupSettings:
     """As `find_backup_settings`, given the result of `list_backup_settings`."""
     volume_id = _identify(state, volume, stack, [v.owner for v in labelled if v.name == volume])
-    return labelled.get(volume_id) or build_settings(state, volume_id, [])
+    if volume_id in labelled:
+        return labelled[volume_id]
+    stored = find_backup_settings(state, volume, stack)
+    return stored if stored.has_only_recipe else build_settings(state, volume_id, [])
 
 
 def explain_foreign_repository(state: State, stack: str, name: str) -> str:
@@ -194,7 +207,8 @@ def select_own_mounts(
 def merge_labels(mounts: Sequence[LabelledMount]) -> dict[str, str]:
     """Return the labels in effect. Of conflicting values, the first mount's value applies."""
     levels = [m.mount_labels for m in mounts] + [m.service_labels for m in mounts]
-    return {key: text for labels in reversed(levels) for key, text in labels.items()}
+    own = {key: text for labels in reversed(levels) for key, text in labels.items()}
+    return with_recipe_labels(own, mounts[0].recipe_labels) if mounts else own
 
 
 def build_settings(
@@ -225,6 +239,7 @@ def build_settings(
         service_name=first.spec.Name if first else "",
         slot=first.slot if first else 0,
         target=first.target if first else "",
+        has_only_recipe=bool(mounts) and not any(mount.has_own_labels for mount in mounts),
     )
 
 

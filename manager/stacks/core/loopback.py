@@ -16,7 +16,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS
-from skep.api.databases import get_program_image, is_database_server
+from skep.api.databases import is_database_server
 from skep.api.first_starts import FIRST_START_LABEL
 from skep.api.labels.table.services import READINESS
 from skep.api.readiness import is_web_server
@@ -66,7 +66,7 @@ def _may_be_initializing(task: Task, report: ReadinessReport) -> bool:
     container = task.spec.ContainerSpec
     if container is None or any(port.State is PortState.CLOSED for port in report.Ports):
         return True
-    image = get_program_image(container.Image, task.service_labels)
     command = [*container.Command, *container.Args]
     has_new_data = FIRST_START_LABEL in task.service_labels
-    return is_database_server(image, command) or (has_new_data and not is_web_server(command))
+    is_database = is_database_server(container.Image, command, task.service_labels)
+    return is_database or (has_new_data and not is_web_server(command))

@@ -17,14 +17,17 @@ from manager.orchestrator.core.overlap import (
     holds_database,
     is_exclusive,
 )
+from manager.stacks.core.database_notes import iter_recipe_notes
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import list_services
+from skep.api.databases import find_declared_server
 from skep.api.labels.stop_delay import get_stop_delay_ns
+from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import INGRESS_POLICY, PUBLISH_ADDRESS
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
-from skep.api.labels.table.services import SHARED_FOLDERS, STOP_DELAY, VOLUME_USE
+from skep.api.labels.table.services import STOP_DELAY
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.services import ServiceSpec
@@ -36,6 +39,7 @@ def iter_plan_notes(tx: Transaction, stack: str, pruned_ids: Collection[str]) ->
     for service in list_services(tx, stack):
         if service.id in pruned_ids:
             continue
+        yield from iter_recipe_notes(tx, stack, service.spec)
         yield from _iter_data_notes(tx, stack, service, has_several_nodes=has_several_nodes)
         if service.job is None:
             yield from _iter_update_notes(tx, service)
@@ -51,13 +55,12 @@ def _iter_data_notes(
         if consumer is None or not needs_claim(tx, consumer, mount):
             continue
         is_folder = mount.kind is DataKind.BIND
-        if holds_database(spec, mount) and not mount.is_shared:
-            label = SHARED_FOLDERS.name if is_folder else f"{VOLUME_USE}=shared"
+        if holds_database(spec, mount) and not mount.is_shared and not DATABASE.is_set(spec.Labels):
             yield PlanNote(
                 Kind="database",
                 Object=f"service {spec.Name}",
                 Message="taken for a database, which has one writer and stops for each update",
-                Remedy=f"if it is no database, the label `{label}` permits more writers",
+                Remedy="`x-skep: {database: KIND}` confirms that, and `database: none` ends it",
             )
         if is_folder:
             yield PlanNote(
@@ -112,7 +115,8 @@ def _iter_port_notes(spec: ServiceSpec, *, has_several_nodes: bool) -> Iterator[
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
     container = spec.TaskTemplate.ContainerSpec
     has_check = container and container.Healthcheck and container.Healthcheck.Test
-    if (ports or HTTP_TARGET_PORT.is_set(spec.Labels)) and not has_check:
+    has_recipe = find_declared_server(spec.Labels)
+    if (ports or HTTP_TARGET_PORT.is_set(spec.Labels)) and not (has_check or has_recipe):
         yield note(
             Kind="health",
             Message="no `healthcheck`, so a deploy judges only the ports, unless the image has one",

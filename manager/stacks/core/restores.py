@@ -25,7 +25,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import is_up
-from skep.api.labels.backups import list_backup_labels
+from skep.api.labels.backups import has_backup_settings
 from skep.api.labels.table.backups import BACKUP_LOAD
 from skep.api.types.volume_operations import VolumeOperationKind
 
@@ -50,7 +50,7 @@ def list_awaited_dumps(
     return [
         dump
         for service in services
-        if list_backup_labels(service.spec)
+        if has_backup_settings(service.spec)
         for dump in _iter_dumps(state, service, since_ns)
     ]
 

@@ -7,6 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
+from manager.orchestrator.core.database_passwords import lacks_password
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.exclusive_jobs import (
@@ -30,6 +31,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_target
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.stacks import DeployState, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
@@ -68,7 +70,8 @@ def assess_tasks(
     failures = [t for t in list_failures(view, revision, service) if _is_current(view, service, t)]
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
     started = [task for task in up_to_date if _has_succeeded(view, task, revision, now_ns)]
-    if fault := find_readiness_failure(view, revision, service, [*failures, *tasks]):
+    refusal = _find_refused_password(tasks, revision)
+    if fault := refusal or find_readiness_failure(view, revision, service, [*failures, *tasks]):
         errors = describe_errors(view, failures)
         return replace(
             progress, state=ServiceState.FAILED, message=sanitize_line(fault), errors=errors
@@ -183,9 +186,20 @@ def _has_succeeded(
     """Return whether a task is healthy, has completed, or had already ended before the deploy."""
     if is_finished(task, now_ns):
         return task.status.State is TaskState.COMPLETE or task.ended_ns < revision.meta.created_ns
-    if task.job_iteration is not None or is_reloading(task):
+    if task.job_iteration is not None or is_reloading(task) or _awaits_password(task, revision):
         return False
     return is_target(task) and is_up(view.nodes.get(task.node_id))
+
+
+def _awaits_password(task: Task, revision: StackRevision) -> bool:
+    """Return whether a deploy has started a database that does not accept its password."""
+    is_new = task.meta.created_ns >= revision.meta.created_ns
+    return is_new and lacks_password(task) and revision.state is not DeployState.ROLLING_BACK
+
+
+def _find_refused_password(tasks: list[Task], revision: StackRevision) -> str:
+    refused = (task for task in tasks if TaskReason.PASSWORD_REFUSED in task.reasons)
+    return next((task.status.Err for task in refused if _awaits_password(task, revision)), "")
 
 
 def _has_failed_permanently(task: Task, now_ns: int) -> bool:

@@ -52,7 +52,7 @@ from skep.api.cluster_errors import (
     ServiceExists,
 )
 from skep.api.errors import NoSuchNetwork, NotFound
-from skep.api.labels.backups import list_backup_labels
+from skep.api.labels.backups import has_backup_settings
 from skep.api.labels.certificate import get_certificate_settings, list_host_names
 from skep.api.reasons.nodes import NodeReason
 from skep.api.types.nodes import NodeState
@@ -296,8 +296,8 @@ def _anonymous_volume_slot_keys(claim: Claim) -> tuple[str, ...]:
 
 
 def _backup_keys(service: Service) -> tuple[str, ...]:
-    """Index the services that have backup labels, themselves or on a mount."""
-    if service.is_removed or not list_backup_labels(service.spec):
+    """Index the services that have backup labels, themselves, on a mount or from a recipe."""
+    if service.is_removed or not has_backup_settings(service.spec):
         return ()
     is_templated = any("{{" in name for name in _mounted_volume_keys(service))
     return ("labelled", "templated") if is_templated else ("labelled",)

@@ -17,6 +17,7 @@ from skep.api.labels.table.backups import (
     BACKUP_REPOSITORY,
     BACKUPS,
 )
+from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
@@ -46,6 +47,11 @@ def list_backup_labels(spec: ServiceSpec) -> list[dict[str, str]]:
     return [
         *filter(None, [select_backup_labels(spec.Labels), *map_mount_backup_labels(spec).values()])
     ]
+
+
+def has_backup_settings(spec: ServiceSpec) -> bool:
+    """Return whether a service has backup labels, or a recipe that supplies some."""
+    return DATABASE.read(spec.Labels) is not DatabaseKind.NONE or bool(list_backup_labels(spec))
 
 
 def list_repository_names(spec: ServiceSpec) -> list[str]:

@@ -32,6 +32,9 @@ class TaskReason(StrEnum):
     """The task was stopped, because it did not answer as the old tasks do."""
     LEASE_EXPIRING = auto()
     CREDENTIALS_EXPIRED = auto()
+    PASSWORD_NOT_SET = auto()
+    """A declared database runs, but is not known to accept its task's password."""
+    PASSWORD_REFUSED = auto()
     OUT_OF_MEMORY = auto()
     NODE_RESTARTED = auto()
     CONSTRAINTS_NOT_MET = auto()
@@ -56,6 +59,8 @@ parse_task_error: Final = create_parser(
         TaskReason.UNHEALTHY: "unhealthy container",
         TaskReason.NOT_READY: r"\Atask: not ready",
         TaskReason.CREDENTIALS_EXPIRED: "the credentials have expired",
+        TaskReason.PASSWORD_NOT_SET: r"\Athe database lacks this task's password",
+        TaskReason.PASSWORD_REFUSED: r"\Athe database lacks this task's password: it has refused",
         TaskReason.OUT_OF_MEMORY: "out of memory",
         TaskReason.NODE_RESTARTED: r"the container ended while its node's daemon was down\Z",
         TaskReason.CONSTRAINTS_NOT_MET: "assigned node no longer meets constraints",

@@ -167,6 +167,13 @@ class PortStatus(Struct, frozen=True, omit_defaults=True, gc=False):
 OUT_OF_MEMORY = "out of memory"
 """Part of the error of a task in which the kernel killed a process for lack of memory."""
 
+PASSWORD_PENDING = "the database lacks this task's password: it is starting, or a standby"  # noqa: S105 - no password
+PASSWORD_REFUSED = (
+    "the database lacks this task's password: it has refused the change or the login; see "  # noqa: S105 - no password
+    "its log, or return to the former password"
+)
+"""The errors of a running task of a declared database."""
+
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 

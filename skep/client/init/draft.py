@@ -55,8 +55,13 @@ def make_draft(project: MergedProject, path: str, domain: str, skipped: Collecti
         reason = f"{cause}, so add this yourself: {format_flow(proposal.keys)[1:-1]}"
         return replace(proposal, reason=reason, keys={})
 
+    def is_accepted(proposal: Proposal) -> bool:
+        return proposal.topic not in skipped and bool(fit(proposal).keys)
+
     images = {name: _find_image(service, files) for name, service in model["services"].items()}
-    wanted = (p for p in list_proposals(model, images, domain) if p.topic not in skipped)
+    wanted = (
+        p for p in list_proposals(model, images, domain, is_accepted) if p.topic not in skipped
+    )
     proposals = [fit(proposal) if proposal.keys else proposal for proposal in wanted]
     after = document.add(reduce(merge, (p.additions for p in proposals if p.keys), {}))
     return Draft(proposals, before, after, (marked.removesuffix(before) + after).encode(encoding))

@@ -31,6 +31,7 @@ from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.errors import Conflict
 from skep.api.labels.table.services import MOVE_FLUSH
+from skep.api.recipes.declared import find_database
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.volume_operations import VolumeOperationKind
 
@@ -111,8 +112,14 @@ def list_flush_commands(state: State, move: VolumeOperation) -> list[tuple[Task,
         (task, command)
         for task in list_tasks(state, move)
         if is_target(task) and task.node_id == move.source_node_id and task.one_off is None
-        if (command := MOVE_FLUSH.read(state.services.require(task.service_id).spec.Labels))
+        if (command := _find_flush_command(state, task))
     ]
+
+
+def _find_flush_command(state: State, task: Task) -> str:
+    own = MOVE_FLUSH.read(state.services.require(task.service_id).spec.Labels)
+    database = find_database(task.spec, task.service_labels)
+    return database.build_flush() if database and not own else own
 
 
 def _list_volumes(state: State, group: DataGroup) -> list[str]:

@@ -7,6 +7,7 @@ its networks. A load command can thus neither write to the live volume nor call 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -24,11 +25,15 @@ from manager.state.objects.restore import DumpLoad, RestoredVolume
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task
 from manager.state.queries.mounts import list_mounts
+from skep.api.databases import declares_database, is_within
 from skep.api.errors import Conflict
 from skep.api.labels.backups import get_mount_backup_labels
-from skep.api.labels.table.backups import BACKUP_DUMP
+from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_LOAD
 from skep.api.mount_targets import clean_target
+from skep.api.recipes.declared import find_database
+from skep.api.recipes.recipe import INIT_SCRIPTS
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.runs import OneOffRequest
 from skep.api.types.tasks import TaskState
@@ -109,9 +114,13 @@ def build_load_task(
         ),
         _mount_read_only(dump_volume, _DUMP_FOLDER),
     ]
+    container = replace(container, Mounts=mounts)
+    database = find_database(service.spec.TaskTemplate, service.spec.Labels)
+    if database is not None and database.recipe.servers and not _has_own_load(service, load.target):
+        container = _hide_init_scripts(container)
     spec = replace(
         task.spec,
-        ContainerSpec=replace(container, Mounts=mounts),
+        ContainerSpec=container,
         Networks=[NetworkAttachmentConfig(Target="bridge")],
         LogDriver=READABLE_LOG,
     )
@@ -141,10 +150,31 @@ def _list_volume_mounts(service: Service, target: str) -> list[Mount]:
     return [first, *(m for m in mounts if m is not first and m.Source and m.Source == first.Source)]
 
 
+def _get_own_labels(service: Service, target: str) -> dict[str, str]:
+    return service.spec.Labels | get_mount_backup_labels(_list_volume_mounts(service, target)[0])
+
+
+def _has_own_load(service: Service, target: str) -> bool:
+    return BACKUP_LOAD.is_set(_get_own_labels(service, target))
+
+
 def _get_dump_command(service: Service, target: str) -> str:
-    labels = get_mount_backup_labels(_list_volume_mounts(service, target)[0])
-    # Without the label, nothing shows that two earlier dumps have the same content.
-    return BACKUP_DUMP.read(service.spec.Labels | labels) or target
+    # Without the label, only a recipe shows that two earlier dumps have the same content.
+    has_recipe = declares_database(service.spec.Labels) and not _has_own_load(service, target)
+    return BACKUP_DUMP.read(_get_own_labels(service, target)) or ("" if has_recipe else target)
+
+
+def _hide_init_scripts(container: ContainerSpec) -> ContainerSpec:
+    """Keep the image's entrypoint from creating the tables and users that the dump has too."""
+    is_script = partial(is_within, folder=INIT_SCRIPTS)
+    mounts = [mount for mount in container.Mounts if not is_script(mount.Target)]
+    empty = Mount(Type="tmpfs", Target=INIT_SCRIPTS)
+    return replace(
+        container,
+        Mounts=[*mounts, empty],
+        Configs=[r for r in container.Configs if not (r.File and is_script(r.File.Name))],
+        Secrets=[r for r in container.Secrets if not (r.File and is_script(r.File.Name))],
+    )
 
 
 def _mount_read_only(volume: str, target: str) -> Mount:

@@ -32,6 +32,7 @@ from manager.orchestrator.claims.core.consumers import (
     find_mount_claims,
     get_service_consumer,
     get_task_consumer,
+    has_auto_claims,
     iter_services_sharing_mount,
     list_anonymous_claims,
     list_colocation_group,
@@ -269,6 +270,9 @@ def _choose_initial_node(tx: Transaction, consumer: VolumeConsumer, proposed_id:
     if needs_own_node(consumer.spec) and proposed_id in list_homes(tx, consumer):
         free_ids = sorted(node.id for node in list_free_nodes(tx, consumer))
         return min(free_ids, key=lambda node_id: tx.tasks.count(node=node_id), default="")
+    if consumer.has_auto_claims and not has_auto_claims(tx, consumer.stack):
+        # No deploy has adopted the data of this declared database.
+        return _find_last_node(tx, consumer) or proposed_id
     group = list_colocation_group(tx, consumer)
     needs_pinning = any(needs_claim(tx, consumer, mount) for mount in group[0].mounts)
     preferred_ids = _list_dependency_node_ids(tx, group) if needs_pinning else []
@@ -276,6 +280,22 @@ def _choose_initial_node(tx: Transaction, consumer: VolumeConsumer, proposed_id:
     return (
         choose_group_node(tx, group, [*preferred_ids, proposed_id]) if has_choice else proposed_id
     )
+
+
+def _find_last_node(tx: Transaction, consumer: VolumeConsumer) -> str:
+    """Return the node on which a slot last ran, unless it had a home there that was released."""
+    services = tx.services.by(name=consumer.name)
+    tasks = (task for service in services for task in tx.tasks.by(service=service.id))
+    started = (task for task in tasks if task.slot == consumer.slot and task.running_ns)
+    last = max(started, key=lambda task: task.running_ns, default=None)
+    is_adoptable = last and not is_bound_task(last) and last.node_id in tx.nodes
+    was_released = any(_was_released(tx, consumer, mount.source) for mount in consumer.mounts)
+    return last.node_id if last and is_adoptable and not was_released else ""
+
+
+def _was_released(tx: Transaction, consumer: VolumeConsumer, source: str) -> bool:
+    claim = tx.claims.get(source_claim_id(consumer.realm, source))
+    return claim is not None and not claim.node_id
 
 
 def _reserve(tx: Transaction, consumer: VolumeConsumer, task: Task) -> None:

@@ -27,6 +27,7 @@ from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import list_volume_copies
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
+from skep.api.databases import declares_database
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
@@ -41,7 +42,7 @@ class VolumeConsumer(Struct, frozen=True, kw_only=True):
     """A slot that may mount data. Slot 0 stands for a job, or for all slots of a service.
 
     has_auto_claims:  whether claims are created automatically for the data that the slot writes.
-                      This depends on the stack's defaults.
+                      This depends on the stack's defaults, unless it declares a database.
     """
 
     spec: ServiceSpec
@@ -87,6 +88,7 @@ def build_consumer(
     ):
         return None
     mounts = list_data_mounts(spec, 0)
+    has_auto_claims = has_auto_claims or declares_database(spec.Labels)
     return VolumeConsumer(
         spec=spec, stack=stack, has_auto_claims=has_auto_claims, slot=0, mounts=mounts
     )

@@ -13,6 +13,7 @@ A later task that becomes ready proves nothing, since it skips the initializatio
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -31,7 +32,6 @@ from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import find_latest
 from skep.api.behavior_changes.v0_5 import FULL_FIRST_START_WAITS
-from skep.api.databases import get_program_image
 from skep.api.first_starts import (
     FIRST_START_LABEL,
     START_PERIOD_NS,
@@ -53,12 +53,12 @@ def expect_first_start(tx: Transaction, consumer: VolumeConsumer, task: Task) ->
     is_replica = task.job_iteration is None and task.one_off is None
     if container is None or not is_replica or not consumer.has_auto_claims:
         return labels
-    image = get_program_image(container.Image, task.service_labels)
+    command = [*container.Command, *container.Args]
+    initializes = partial(initializes_database, container.Image, command)
     for claim in list_consumer_claims(tx, consumer):
         new = [m for m in consumer.mounts if m.is_written and _is_unused(claim, m.source)]
         labels |= {FIRST_START_LABEL: ""} if new else {}
-        command = [*container.Command, *container.Args]
-        mount = next((m for m in new if initializes_database(image, command, m.target)), None)
+        mount = next((m for m in new if initializes(m.target, task.service_labels)), None)
         if mount is not None and tx.schema >= FIELDS[Claim]["first_start"]:
             start = FirstStart(source=mount.source, service_name=task.service_name, task_id=task.id)
             tx.claims.update(replace(claim, first_start=start))

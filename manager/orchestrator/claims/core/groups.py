@@ -32,7 +32,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.replication import find_primary, is_replication_group, list_members
 from manager.state.queries.task_state import is_active
-from skep.api.databases import get_program_image, is_database_server
+from skep.api.databases import is_database_server
 from skep.api.labels.replication import has_role_probe
 from skep.api.types.replication import MemberRole
 from skep.api.types.services import ServiceSpec
@@ -137,5 +137,5 @@ def _find_inherited_claim(state: State, consumer: VolumeConsumer) -> Claim | Non
 def _runs_server(spec: ServiceSpec) -> bool:
     container = spec.TaskTemplate.ContainerSpec
     return container is not None and is_database_server(
-        get_program_image(container.Image, spec.Labels), [*container.Command, *container.Args]
+        container.Image, [*container.Command, *container.Args], spec.Labels
     )

@@ -32,9 +32,10 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.replication import is_replication_group
-from skep.api.databases import get_program_image, is_database, is_database_server
+from skep.api.databases import declares_database, get_program_image, is_database, is_database_server
 from skep.api.image_mounts import get_unpinned_source
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
+from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import describe_data
 from skep.api.types.containers import Mount
@@ -189,7 +190,9 @@ def _holds_lasting_data(slot: VolumeConsumer, source: str) -> bool:
 
 
 def runs_database(spec: ServiceSpec) -> bool:
-    """Return whether a service's command or one of its mounts shows it to be a database."""
+    """Return whether a service declares a database, or its command or a mount suggests one."""
+    if DATABASE.find(spec.Labels):
+        return declares_database(spec.Labels)
     container = spec.TaskTemplate.ContainerSpec
     if container is None:
         return False
@@ -197,6 +200,11 @@ def runs_database(spec: ServiceSpec) -> bool:
     return is_database_server(image, [*container.Command, *container.Args]) or any(
         not mount.ReadOnly and is_database(image, mount.Target) for mount in container.Mounts
     )
+
+
+def serves_database(spec: ServiceSpec) -> bool:
+    """Return whether a service runs a database for other services, which excludes SQLite."""
+    return runs_database(spec) and DATABASE.read(spec.Labels) is not DatabaseKind.SQLITE
 
 
 def _describe_change(

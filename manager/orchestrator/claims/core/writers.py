@@ -32,7 +32,6 @@ from manager.state.queries.stacks import find_latest
 from manager.state.queries.targets import is_live_task
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.behavior_changes.v0_5 import PRIVATE_DATA
-from skep.api.databases import is_database_server
 from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
@@ -43,6 +42,7 @@ from skep.api.writers import (
     WriteConflict,
     Writer,
     build_accesses,
+    get_server_mark,
     get_writer_image,
     is_same_program,
     iter_writable_mounts,
@@ -59,9 +59,7 @@ def build_guard_labels(state: State, task: Task, slot: VolumeConsumer) -> dict[s
         single = labels.pop(EXCLUSIVE_LABEL, "") or labels.pop(SINGLE_LABEL, "")
         run, replica = to_task_writer(task), _build_writer(service.id, service.spec, slot.slot, {})
         has_database = any(access.is_database for access in run.accesses)
-        is_strict = (
-            PRIVATE_LABEL in labels or has_database or is_database_server(run.image, run.command)
-        )
+        is_strict = PRIVATE_LABEL in labels or has_database or run.is_server
         if single and is_strict and is_same_program(run, replica):
             labels[SINGLE_LABEL] = single
     return labels
@@ -243,4 +241,5 @@ def _build_writer(
         image=get_writer_image(container.Image, labels),
         command=(*container.Command, *container.Args),
         accesses=build_accesses(container.Image, mounts, labels),
+        is_declared_server=get_server_mark(labels),
     )

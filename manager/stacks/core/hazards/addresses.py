@@ -7,13 +7,13 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from manager.allocator.core.vips import get_network_attachments
-from manager.orchestrator.claims.core.hazards import runs_database
+from manager.orchestrator.claims.core.hazards import serves_database
 from manager.orchestrator.core.dependencies import parse_dependencies
 from manager.reporting.finding import join_names
 from manager.secrets.core.variables import join_variable_names
-from manager.stacks.core.hazards.variables import read_content, read_variables
 from manager.stacks.core.members import with_network_names
 from manager.state.core.transaction import Transaction
+from manager.state.queries.variables import read_content, read_variables
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.certificate import list_host_names
 from skep.api.labels.secret_variables import list_sources
@@ -117,7 +117,7 @@ def _describe_port(number: int, protocol: str) -> str:
 
 def _is_client(spec: ServiceSpec) -> bool:
     # A database may have the stack's env file, without using the hosts in it.
-    return not _is_off(spec) and not runs_database(spec)
+    return not _is_off(spec) and not serves_database(spec)
 
 
 def _find_lost_hosts(
@@ -176,7 +176,7 @@ def _is_stranded(
 ) -> bool:
     """Return whether a database loses all clients, whose unchanged images may hold its name."""
     index = _index_hosts([before[server]])
-    return runs_database(before[server]) and all(
+    return serves_database(before[server]) and all(
         name in before
         and hosts.keys() <= lost.get(name, {}).keys()
         and new.TaskTemplate.ContainerSpec == before[name].TaskTemplate.ContainerSpec

@@ -7,14 +7,18 @@ from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Final
 
+from msgspec import Struct
+
 from manager.orchestrator.claims.core.hazards import build_data_hazard, runs_database
+from manager.orchestrator.core.database_passwords import list_password_variables
 from manager.stacks.core.digests import compute_keyed_digest
-from manager.stacks.core.hazards.variables import hide_contents, read_variables
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.variables import hide_contents, read_variables
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image
+from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
@@ -37,16 +41,48 @@ def is_init_variable(name: str) -> bool:
     return any(pattern.fullmatch(name) for pattern in _INIT_VARIABLES.values())
 
 
+class DatabaseChange(Struct, frozen=True):
+    """The variables of a database that keeps its files, before and after a change of its spec.
+
+    settings:   the initial settings that change, and that the user must change in the server.
+    passwords:  the passwords that change, and that the new task sets in the server.
+    """
+
+    identity: str
+    before: Mapping[str, str]
+    after: Mapping[str, str]
+    settings: list[str]
+    passwords: list[str]
+
+    @property
+    def has_manual_password(self) -> bool:
+        """Whether the user must change a password in the server."""
+        return any(name.endswith("PASSWORD") for name in self.settings)
+
+
+def compare_databases(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> DatabaseChange | None:
+    """Return the change between two specs; None unless a database keeps its files."""
+    if old == new or not _keeps_files(tx, old, new):
+        return None
+    before, after = read_variables(tx, old), read_variables(tx, new)
+    identity = DATABASE.find(new.Labels) or DATABASE.find(old.Labels) or _guess_kind(old, before)
+    if identity in ("", DatabaseKind.NONE):
+        return None
+    names = _list_changed_settings(identity, before, after)
+    # Without the old spec's recipe, no rollback would set the former password again.
+    managed = {*list_password_variables(old)} & {*list_password_variables(new)}
+    return DatabaseChange(
+        identity, before, after, sorted({*names} - managed), sorted({*names} & managed)
+    )
+
+
 def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
     """Yield a blocking hazard for another data directory, and for other initial settings."""
-    if not _keeps_files(tx, old, new):
+    if (change := compare_databases(tx, old, new)) is None:
         return
-    before, after = read_variables(tx, old), read_variables(tx, new)
-    identity = _identify_database(old, before)
-    if not identity:
-        return
-    old_directory = _find_directory(old, before, identity)
-    new_directory = _find_directory(new, after, identity)
+    before, after = change.before, change.after
+    old_directory = _find_directory(old, before, change.identity)
+    new_directory = _find_directory(new, after, change.identity)
     if old_directory != new_directory:
         setting = "PGDATA" if before.get("PGDATA") != after.get("PGDATA") else "its command"
         yield build_data_hazard(
@@ -54,7 +90,16 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
             f"{setting} names another data directory, so the database starts without its data",
             f"take back the change of {setting}, or move the files first",
         ).as_blocking(old_directory, new_directory)
-    if names := _list_changed_settings(identity, before, after):
+    adopted = [name for name in list_password_variables(new) if after.get(name)]
+    if adopted and not list_password_variables(old):
+        yield Hazard(
+            Kind=HazardKind.CREDENTIAL.value,
+            Object=f"service {new.Name}",
+            Message=f"its tasks now set {', '.join(adopted)} in the server, which undoes any "
+            "change of that password by hand",
+            Remedy="make sure that the value is the password which its clients use",
+        ).as_blocking("declared", *adopted)
+    if names := change.settings:
         yield Hazard(
             Kind=HazardKind.CREDENTIAL.value,
             Object=f"service {new.Name}",
@@ -63,15 +108,6 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
             Remedy="change it in the database first, as with PostgreSQL's ALTER ROLE or ALTER "
             "DATABASE, or leave the variable as it is",
         ).as_blocking(*names, _digest_values(tx, new, names))
-
-
-def changes_password(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Return whether a database keeps its files, and gets another initial password."""
-    if old == new or not _keeps_files(tx, old, new):
-        return False
-    before, after = read_variables(tx, old), read_variables(tx, new)
-    names = _list_changed_settings(_identify_database(old, before), before, after)
-    return any(name.endswith("PASSWORD") for name in names)
 
 
 def _digest_values(tx: Transaction, spec: ServiceSpec, names: list[str]) -> str:
@@ -90,7 +126,7 @@ def _keeps_files(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> bool:
     return bool(old_sources & new_sources or tx.claims.count(unnamed=f"{new.Name}.1"))
 
 
-def _identify_database(spec: ServiceSpec, variables: Mapping[str, str]) -> str:
+def _guess_kind(spec: ServiceSpec, variables: Mapping[str, str]) -> str:
     """Return a text that names a service's kind of database; "" if the service runs none."""
     targets = [mount.Target for mount in list_mounts(spec.TaskTemplate) if not mount.ReadOnly]
     if any(map(PurePosixPath(variables.get("PGDATA", "")).is_relative_to, targets)):

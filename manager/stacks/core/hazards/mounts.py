@@ -16,7 +16,7 @@ from manager.state.objects.claim import Claim
 from manager.state.queries.mounts import SourceExpander, get_subpath, list_mounts
 from manager.state.queries.replication import is_replication_group
 from manager.trust.core.checks import get_image
-from skep.api.databases import get_program_image, is_database
+from skep.api.databases import is_database
 from skep.api.image_mounts import get_unpinned_source
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target, is_system_path
@@ -46,11 +46,10 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
     if before == after:
         return
     claimed = {volume for claim in list_spec_claims(tx, old) for volume in claim.volumes}
-    image = get_program_image(get_image(old), old.Labels)
     for target, mount in before.items():
         data = to_data_mount(old, 1, mount)
         has_claim = data is not None and data.source in claimed
-        if not mount.Source or mount.ReadOnly or not (has_claim or _holds_data(image, mount)):
+        if not mount.Source or mount.ReadOnly or not (has_claim or _holds_data(old, mount)):
             continue
         name, successor = describe_data(mount.Source), after.get(target)
         nested = sorted(p for p in after.keys() - before.keys() if p.startswith(f"{target}/"))
@@ -65,7 +64,7 @@ def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> I
         elif get_subpath(successor) != get_subpath(mount):
             message = f"it gets another subpath of {name} at {target}, without its data"
             remedy = "keep the subpath, or move the files first"
-        elif hidden := next((path for path in nested if is_database(image, path)), ""):
+        elif hidden := next((path for path in nested if _is_database(old, path)), ""):
             message = f"its new mount at {hidden} hides the database's files in {name}"
             remedy = "remove that mount, or copy the files into it first"
         else:
@@ -90,18 +89,21 @@ def iter_removal_hazards(
     mounted = {mount.Source for spec in kept for mount in list_mounts(spec.TaskTemplate)}
     for old in removed:
         claimed = {volume for claim in list_spec_claims(tx, old) for volume in claim.volumes}
-        image = get_program_image(get_image(old), old.Labels)
         for mount in list_mounts(old.TaskTemplate):
             data = to_data_mount(old, 1, mount)
             is_covered = mount.Source in mounted or (data is not None and data.source in claimed)
-            is_data = not mount.ReadOnly and _holds_data(image, mount)
+            is_data = not mount.ReadOnly and _holds_data(old, mount)
             if mount.Source and is_data and not is_covered:
                 message = f"it is removed, and leaves {describe_data(mount.Source)}"
                 hazard = build_data_hazard(old.Name, message, suggest_keeping_data(mount.Source))
                 yield hazard.as_blocking("removed", mount.Source)
 
 
-def _holds_data(image: str, mount: Mount) -> bool:
+def _holds_data(spec: ServiceSpec, mount: Mount) -> bool:
     if mount.Type.lower() in ("volume", "cluster"):
         return get_volume_use(mount) is not VolumeUse.CACHE
-    return is_database(image, mount.Target) and not is_system_path(mount.Source or "")
+    return _is_database(spec, mount.Target) and not is_system_path(mount.Source or "")
+
+
+def _is_database(spec: ServiceSpec, target: str) -> bool:
+    return is_database(get_image(spec), target, spec.Labels)

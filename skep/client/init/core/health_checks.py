@@ -6,14 +6,8 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-# While an official image initializes its data, its temporary server has no TCP port.
-_DATABASE_TESTS: Final = {
-    "postgres": "pg_isready -h 127.0.0.1 -U $${POSTGRES_USER:-postgres} -d postgres",
-    "mysql": "mysqladmin ping -h 127.0.0.1",
-    "mariadb": "mariadb-admin ping -h 127.0.0.1",
-    "redis": "redis-cli ping 2>&1 | grep -E 'PONG|NOAUTH'",
-    "valkey": "valkey-cli ping 2>&1 | grep -E 'PONG|NOAUTH'",
-}
+# Other databases get their checks from their recipes.
+_DATABASE_TESTS: Final = {"valkey": "valkey-cli ping 2>&1 | grep -E 'PONG|NOAUTH'"}
 _MAY_CHANGE_PORT: Final = re.compile(r"port|bind|listen|^-[pP]|\.conf\b")
 
 # Any status below 500 passes, since `/` may redirect, need a login or not exist.

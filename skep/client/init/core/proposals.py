@@ -1,15 +1,21 @@
-"""Decide which health checks, HTTP settings and backups a project lacks."""
+"""Decide which declarations, health checks, HTTP settings and backups a project lacks."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final
 
-from skep.api.databases import is_database, is_database_server
+from skep.api.databases import (
+    declares_database,
+    find_declared_server,
+    is_database,
+    is_database_server,
+)
 from skep.api.errors import InvalidArgument
 from skep.api.labels.backups import select_backup_labels
+from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.labels.table.http import HTTP_HOST, HTTP_TARGET_PORT
 from skep.api.readiness import list_web_ports
 from skep.client.compose.core.readers import LABEL_BLOCK
@@ -17,12 +23,21 @@ from skep.client.compose.core.values import Section
 from skep.client.init.core.health_checks import BaseImage, choose_database_test, choose_http_test
 
 _GATEWAY_PORTS: Final = (80, 443)
+_KINDS_BY_IMAGE: Final = {
+    **dict.fromkeys(("postgres", "postgis", "pgvector", "timescaledb"), DatabaseKind.POSTGRES),
+    "mysql": DatabaseKind.MYSQL,
+    "mariadb": DatabaseKind.MARIADB,
+    "mongo": DatabaseKind.MONGODB,
+    "redis": DatabaseKind.REDIS,
+}
+_OWN_LAYOUTS: Final = ("bitnami", "linuxserver")
 _NIGHTLY: Final = "0 3 * * *"
 
 
 class Topic(StrEnum):
     """The kinds of proposals, as `--skip` names them."""
 
+    DATABASE = "database"
     HEALTH = "health"
     HTTP = "http"
     BACKUPS = "backups"
@@ -48,12 +63,16 @@ class Proposal:
 
 
 def list_proposals(
-    model: Section, images: Mapping[str, BaseImage], domain: str = ""
+    model: Section,
+    images: Mapping[str, BaseImage],
+    domain: str = "",
+    is_accepted: Callable[[Proposal], bool] = lambda _: True,
 ) -> list[Proposal]:
     """Return the proposals for a merged model. Errors: InvalidArgument for an unusable domain.
 
     images:  the base image of each service.
     domain:  `[SERVICE=]NAME`, a host name for a web server.
+    is_accepted:  whether a declaration will be written, so that backups may rely on its recipe.
     """
     services = model["services"]
     ports = {name: _find_web_port(service, images[name]) for name, service in services.items()}
@@ -62,14 +81,19 @@ def list_proposals(
     }
     owner, host = _choose_host(services, [*servers], domain) if domain else ("", "")
     proposals: list[Proposal] = []
+    declared = {name for name, s in services.items() if declares_database(_get_labels(s))}
     for name, service in services.items():
-        proposals += _propose_health_check(name, service, images[name])
+        if declaration := _propose_database(name, service, images[name]):
+            proposals.append(declaration)
+            declared |= {name} if is_accepted(declaration) else set()
+        elif not find_declared_server(_get_labels(service)):
+            proposals += _propose_health_check(name, service, images[name])
         proposals += _propose_http(
             name, service, servers.get(name, 0), host if name == owner else ""
         )
     if not domain:
         proposals += _advise_host(services, [*servers])
-    return [*proposals, *_propose_backups(model, images)]
+    return [*proposals, *_propose_backups(model, images, declared)]
 
 
 def is_extended(model: Section, proposal: Proposal) -> bool:
@@ -96,7 +120,9 @@ def _find_web_port(service: Section, image: BaseImage) -> int:
     """Return the port on which a service probably speaks HTTP, or 0."""
     declared = HTTP_TARGET_PORT.read(_get_labels(service)) or ()
     ports = [p["target"] for p in service.get("ports", ()) if p.get("protocol", "") in ("", "tcp")]
-    guessed = list_web_ports(image.reference, _get_command(service) or image.command, {*ports})
+    guessed = list_web_ports(
+        image.reference, _get_command(service) or image.command, {*ports}, _get_labels(service)
+    )
     return next(iter([*declared, *(port for port in ports if port in guessed)]), 0)
 
 
@@ -110,11 +136,27 @@ def _may_use_gateway(service: Section) -> bool:
     )
 
 
+def _propose_database(name: str, service: Section, image: BaseImage) -> Proposal | None:
+    kind = _KINDS_BY_IMAGE.get(image.name)
+    if (
+        kind is None
+        or DATABASE.is_set(_get_labels(service))
+        or any(vendor in image.reference for vendor in _OWN_LAYOUTS)
+        or service.get("deploy", {}).get("mode", "replicated") != "replicated"
+        or not is_database_server(image.reference, _get_command(service) or image.command)
+    ):
+        return None
+    reason = "its kind of database, which brings a health check, consistent backups and one writer"
+    return Proposal(
+        Topic.DATABASE, "services", name, reason, {LABEL_BLOCK: {"database": kind.value}}
+    )
+
+
 def _propose_health_check(name: str, service: Section, image: BaseImage) -> Iterator[Proposal]:
     if "healthcheck" in service or image.has_health_check:
         return
     command = _get_command(service)
-    if is_database_server(image.reference, command):
+    if is_database_server(image.reference, command, _get_labels(service)):
         test = choose_database_test(image, command)
         reason = "a health check, so that a deploy waits until the database accepts clients"
     elif port := _find_web_port(service, image):
@@ -182,7 +224,9 @@ def _choose_host(
     return name, host
 
 
-def _propose_backups(model: Section, images: Mapping[str, BaseImage]) -> Iterator[Proposal]:
+def _propose_backups(
+    model: Section, images: Mapping[str, BaseImage], declared: Collection[str]
+) -> Iterator[Proposal]:
     writers: dict[str, list[tuple[str, str]]] = {}
     for name, service in model["services"].items():
         for mount in service.get("volumes", ()):
@@ -198,12 +242,18 @@ def _propose_backups(model: Section, images: Mapping[str, BaseImage]) -> Iterato
             yield Proposal(Topic.BACKUPS, "volumes", name, advice)
             continue
         settings: dict[str, str | bool] = {"schedule": _NIGHTLY}
-        databases = [key for key, path in writers[name] if is_database(images[key].reference, path)]
-        if databases:
+        databases = [
+            key
+            for key, path in writers[name]
+            if is_database(images[key].reference, path, _get_labels(model["services"][key]))
+        ]
+        if databases and databases[0] in declared:
+            detail = f"the recipe of {databases[0]} keeps it consistent"
+        elif databases:
             settings["stop"] = True
             detail = f"{databases[0]} stops briefly, so that its files are consistent"
         else:
-            detail = "add `stop: true` if it holds a database, such as SQLite"
+            detail = "if it holds SQLite, give its service `database: sqlite`"
         reason = f"a backup at 03:00 UTC; {detail}"
         yield Proposal(Topic.BACKUPS, "volumes", name, reason, {LABEL_BLOCK: {"backup": settings}})
 

@@ -47,7 +47,7 @@ def test_diff_and_reasons_are_shown_and_nothing_is_written(capsys):
 
     output = capsys.readouterr().out
     assert "+        port: 8000\n" in output
-    assert "volume rows: a backup at 03:00 UTC; db stops briefly" in output
+    assert "volume rows: a backup at 03:00 UTC; the recipe of db" in output
     assert "skep init --domain www.example.com" in output
     assert FILE.read_text() == SHOP
 
@@ -60,13 +60,13 @@ def test_manual_example_adds_checks_host_and_backups_once(capsys):
 
     web, db = file["services"].values()
     assert web["healthcheck"]["test"].startswith("python3 ")
-    assert db["healthcheck"]["test"].startswith("pg_isready -h 127.0.0.1")
+    assert (db["x-skep"], db.get("healthcheck")) == ({"database": "postgres"}, None)
     assert web["x-skep"]["http"] == {
         "port": 8000,
         "host": "shop.example.com",
         "certificate": "acme",
     }
-    assert [v["x-skep"]["backup"].get("stop") for v in file["volumes"].values()] == [None, True]
+    assert [v["x-skep"]["backup"].get("stop") for v in file["volumes"].values()] == [None, None]
     assert capsys.readouterr().out.endswith("There is nothing to add to compose.yaml.\n")
     lines = iter(FILE.read_text().splitlines())
     assert all(line in lines for line in SHOP.splitlines())
@@ -121,7 +121,7 @@ def test_last_named_file_gets_the_lines():
 
 
 @pytest.mark.parametrize(
-    "service", ["{image: shop, ports: [80]}", "{image: postgres, command: -p 5433}"]
+    "service", ["{image: shop, ports: [80]}", "{image: valkey, command: --port 1}"]
 )
 def test_no_check_is_guessed_that_might_fail(service, capsys):
     FILE.write_text(f"services:\n  app: {service}\n")
@@ -166,3 +166,21 @@ def test_unusual_port_counts_as_http_only_for_a_known_server(command, is_web):
     FILE.write_text(SHOP.replace(":8000", ":5000"))
 
     assert ("healthcheck" in write()["services"]["web"]) == is_web
+
+
+def test_database_without_its_declaration_stops_for_backups():
+    assert write("--skip", "database")["volumes"]["rows"]["x-skep"]["backup"]["stop"] is True
+
+
+@pytest.mark.parametrize(
+    "db",
+    [
+        "{image: postgres, x-skep: {database: none}}",
+        "{image: postgres, command: psql}",
+        "{image: bitnami/redis}",
+    ],
+)
+def test_no_recipe_is_proposed_that_would_not_fit(db):
+    FILE.write_text(f"services:\n  db: {db}\n")
+
+    assert write()["services"]["db"] == yaml.safe_load(db)

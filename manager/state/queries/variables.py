@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from manager.state.core.query import View
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from skep.api.env_files import parse_env_secret
@@ -20,13 +21,13 @@ from skep.api.labels.secret_variables import (
 from skep.api.types.services import ServiceSpec
 
 
-def read_variables(tx: Transaction, spec: ServiceSpec) -> dict[str, str]:
+def read_variables(state: View | Transaction, spec: ServiceSpec) -> dict[str, str]:
     """Return a service's variables. `NAME_FILE` also gives `NAME` the content of that file."""
     template = spec.TaskTemplate
     variables: dict[str, str] = {}
     for source in find_env_files(template, spec.Labels):
         with suppress(InvalidArgument):  # the service's admission reports it
-            variables |= parse_env_secret(read_content(tx, source).encode())
+            variables |= parse_env_secret(read_content(state, source).encode())
     for entry in template.ContainerSpec.Env if template.ContainerSpec else ():
         name, _, value = entry.partition("=")
         variables[name] = value
@@ -34,12 +35,12 @@ def read_variables(tx: Transaction, spec: ServiceSpec) -> dict[str, str]:
     for name, path in variables.items():
         if name.endswith("_FILE") and (file := find_source(template, path)):
             sources[name.removesuffix("_FILE")] = file
-    return variables | {name: read_content(tx, s).rstrip("\r\n") for name, s in sources.items()}
+    return variables | {name: read_content(state, s).rstrip("\r\n") for name, s in sources.items()}
 
 
-def read_content(tx: Transaction, source: VariableSource) -> str:
+def read_content(state: View | Transaction, source: VariableSource) -> str:
     """Return the text of a secret or config; a placeholder if the managers do not have it."""
-    stored = tx.secrets.get(source.id) or tx.configs.get(source.id)
+    stored = state.secrets.get(source.id) or state.configs.get(source.id)
     if stored is None or not stored.spec.Data:
         return f"<{source.name}>"
     return stored.spec.Data.decode(errors="replace")

@@ -3,6 +3,7 @@
 They usually go back, since they may be the fault. But a user changes a database's password in the
 server before the deploy, and no rollback undoes that. Such a password stays once a job, such as a
 migration, has completed with it. Without that evidence, only the user knows the valid password.
+A declared database needs none of this, since its restored task sets the former password.
 """
 
 from __future__ import annotations
@@ -15,41 +16,16 @@ from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.orchestrator.core.kept_variables import list_differing_variables
 from manager.secrets.core.revocations import map_plain_values
 from manager.secrets.core.variables import join_variable_names
-from manager.stacks.changeset import Changeset
-from manager.stacks.core.hazards.addresses import Specs
-from manager.stacks.core.hazards.databases import changes_password
 from manager.stacks.core.hotfix import find_in_progress, list_written_services
+from manager.stacks.core.kept_credentials import with_deployed_secrets, with_deployed_variables
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.started_jobs import map_job_results
-from manager.stacks.credentials import with_deployed_secrets
-from manager.stacks.variables import with_deployed_variables
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
 from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployState
-
-
-def review_password_changes(changeset: Changeset, before: Specs, after: Specs) -> None:
-    """Record a deploy's changes of database passwords, and block the rollouts of their clients."""
-    if not changeset.defaults.includes(KEPT_VARIABLES):
-        return
-    names = sorted(before.keys() & after.keys())
-    databases = [n for n in names if changes_password(changeset.tx, before[n], after[n])]
-    changeset.changed_databases = databases
-    in_rollout = {change.Name for change in changeset.changes if change.Strategy and databases}
-    changeset.hazards += [
-        Hazard(
-            Kind=HazardKind.CREDENTIAL.value,
-            Object=f"service {name}",
-            Message="its old tasks serve until its rollout ends, but lack the new password of "
-            + ", ".join(databases),
-            Remedy="deploy the password alone with --skip-canary, and the new code afterwards",
-        ).as_blocking("rollout", *databases)
-        for name in names
-        if name in in_rollout and _list_credentials(before[name]) - _list_credentials(after[name])
-    ]
 
 
 def record_choice(tx: Transaction, stack: str, restores_secrets: bool | None) -> list[str]:
@@ -116,6 +92,11 @@ def choose_credentials(tx: Transaction, revision: StackRevision) -> tuple[StackR
     return revision, [note] if databases or variables else []
 
 
+def replaces_credentials(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether a service loses a plain credential, or a version of a secret."""
+    return bool(_list_credentials(old) - _list_credentials(new))
+
+
 def _has_proven_password(tx: Transaction, revision: StackRevision) -> bool:
     """Return whether jobs have run with other credentials than before, and all have completed."""
     before, after = revision.baseline.services, revision.snapshot.services
@@ -123,7 +104,7 @@ def _has_proven_password(tx: Transaction, revision: StackRevision) -> bool:
         has_completed
         for name, has_completed in map_job_results(tx, revision).items()
         if name in before.keys() & after.keys()
-        and _list_credentials(before[name].spec) - _list_credentials(after[name].spec)
+        and replaces_credentials(before[name].spec, after[name].spec)
     ]
     return bool(results) and all(results)
 

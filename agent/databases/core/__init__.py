@@ -1,0 +1,1 @@
+"""Decisions about declared databases, without I/O."""

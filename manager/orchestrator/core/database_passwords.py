@@ -1,0 +1,101 @@
+"""Order a change of a declared database's password: first the server, then its clients.
+
+A *client* is a service with a secret from which the database takes a password.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from manager.state.core.query import View
+from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.queries.secret_versions import get_original_name
+from manager.state.queries.targets import is_target
+from manager.state.queries.variables import read_variables
+from skep.api.labels.table.databases import DATABASE
+from skep.api.reasons.tasks import TaskReason
+from skep.api.recipes.declared import find_database
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec, TaskState
+
+
+def list_password_variables(spec: ServiceSpec) -> tuple[str, ...]:
+    """Return the variables whose values a service's tasks set in their server."""
+    database = find_database(spec.TaskTemplate, spec.Labels)
+    return () if database is None else database.passwords
+
+
+def list_password_ids(template: TaskSpec, labels: Mapping[str, str]) -> set[str]:
+    """Return the secrets and configs that may supply a declared database's passwords."""
+    database = find_database(template, labels)
+    return set() if database is None else database.list_password_source_ids()
+
+
+def lacks_password(task: Task) -> bool:
+    """Return whether a running task's server has not accepted the task's passwords."""
+    return TaskReason.PASSWORD_NOT_SET in task.reasons
+
+
+def changes_client_password(state: View | Transaction, old: TaskSpec, new: TaskSpec) -> bool:
+    """Return whether a client's new secrets have another password of a database."""
+    return any(
+        _read_passwords(state, database.spec, old) != _read_passwords(state, database.spec, new)
+        for database in _iter_databases(state, new)
+    )
+
+
+def describe_awaited_password(state: View | Transaction, client: Service) -> str:
+    """Return why a client's update waits for its database; "" if it does not."""
+    state, template = state.unfiltered, client.spec.TaskTemplate
+    if client.job is not None or client.is_removed or list_password_variables(client.spec):
+        return ""
+    for database in _iter_databases(state, template):
+        wanted = _read_passwords(state, database.spec, template)
+        servers = [t for t in state.tasks.by(service=database.id) if is_target(t)]
+        accepted = (task.spec for task in servers if not lacks_password(task))
+        if any(_read_passwords(state, database.spec, spec) == wanted for spec in accepted):
+            continue
+        tasks = state.tasks.by(service=client.id)
+        old = {t.spec_version: t.spec for t in tasks if t.desired_state <= TaskState.RUNNING}
+        if any(_read_passwords(state, database.spec, spec) != wanted for spec in old.values()):
+            return "its database to accept the new password"
+    return ""
+
+
+def list_client_ids(view: View, task: Task) -> list[str]:
+    """Return the services that may wait for a database's task."""
+    ids = sorted(list_password_ids(task.spec, task.service_labels))
+    return [service.id for id_ in ids for service in view.services.by(content=id_)]
+
+
+def _iter_databases(state: View | Transaction, client: TaskSpec) -> Iterator[Service]:
+    databases = state.services.by(label=DATABASE.name)
+    names = _map_versions(state, list_secret_and_config_ids(client)) if databases else {}
+    for database in databases if names else ():
+        spec, replicated = database.spec, database.spec.Mode.Replicated
+        shared = names.keys() & _map_versions(
+            state, list_password_ids(spec.TaskTemplate, spec.Labels)
+        )
+        if shared and replicated and replicated.Replicas != 0 and not database.is_removed:
+            yield database
+
+
+def _map_versions(state: View | Transaction, ids: Iterable[str]) -> dict[str, str]:
+    return {get_original_name(s): s.id for s in filter(None, map(state.secrets.get, ids))}
+
+
+def _read_passwords(state: View | Transaction, spec: ServiceSpec, source: TaskSpec) -> list[str]:
+    """Return the passwords that a database would have with the secrets' versions in `source`."""
+    theirs = _map_versions(state, list_secret_and_config_ids(source))
+    own = _map_versions(state, list_password_ids(spec.TaskTemplate, spec.Labels))
+    new_ids = {id_: theirs.get(name, id_) for name, id_ in own.items()}
+    template = replace_version_ids(spec.TaskTemplate, new_ids)
+    variables = read_variables(state, replace(spec, TaskTemplate=template))
+    # Only nodes get a driver's value, so each of its versions counts as another password.
+    unknown = sorted(id_ for id_ in new_ids.values() if not state.secrets.require(id_).spec.Data)
+    return [*(variables.get(name, "") for name in list_password_variables(spec)), *unknown]

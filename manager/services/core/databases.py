@@ -1,0 +1,73 @@
+"""Validate a service's declared database, and derive backup labels from its recipe."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from manager.state.queries.mounts import list_mounts
+from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.databases import is_within
+from skep.api.labels.row import Labels
+from skep.api.labels.table.backups import (
+    BACKUP_AFTER,
+    BACKUP_BEFORE,
+    BACKUP_DUMP,
+    BACKUP_LOAD,
+    BACKUP_QUERY,
+    BACKUP_STOP,
+)
+from skep.api.labels.table.databases import DATABASE, DATABASE_PATH
+from skep.api.labels.table.services import VOLUME_USE
+from skep.api.labels.value_types import MAX_COMMAND_LENGTH
+from skep.api.labels.volume_use import get_volume_use
+from skep.api.mount_targets import clean_target
+from skep.api.recipes.declared import find_database
+from skep.api.types.claims import VolumeUse
+from skep.api.types.services import ServiceSpec
+
+
+def check_database(spec: ServiceSpec) -> None:
+    """Reject a declaration that contradicts the service's mounts. Errors: InvalidSpec."""
+    if (database := find_database(spec.TaskTemplate, spec.Labels)) is None:
+        return
+    mounts = [mount for mount in database.list_mounts() if is_within(database.path, mount.Target)]
+    if DATABASE_PATH.is_set(spec.Labels) and not mounts:
+        raise DATABASE_PATH.error(f"no mount of the service contains {database.path}")
+    for mount in mounts:
+        if database.recipe.servers and get_volume_use(mount) is VolumeUse.SHARED:
+            raise DATABASE.error(
+                f"two servers would destroy the files at {mount.Target}: remove the volume's "
+                f"label {VOLUME_USE}=shared"
+            )
+        if not database.recipe.servers and clean_target(mount.Target) == database.path:
+            raise DATABASE_PATH.error("name the database's file, inside a mounted folder")
+    if len(database.build_dump()) > MAX_COMMAND_LENGTH:
+        raise DATABASE.error("the database's volume has too many mounts inside it")
+
+
+def map_recipe_labels(spec: ServiceSpec, image_volumes: Collection[str]) -> dict[str, Labels]:
+    """Return the recipe's backup labels by a mount's target, and by "" for the image's volumes."""
+    if (database := find_database(spec.TaskTemplate, spec.Labels)) is None:
+        return {}
+    path, targets = database.path, [mount.Target for mount in database.list_mounts()]
+    is_mounted = any(is_within(path, mount.Target) for mount in list_mounts(spec.TaskTemplate))
+    labels = {BACKUP_QUERY.name: database.build_script(database.recipe.query)} if path else {}
+    # No load can fill a volume that only the image declares, even inside a volume of the spec.
+    if not is_mounted or build_anonymous_volume_name(spec.Name, 1, path) in image_volumes:
+        return dict.fromkeys([*targets, ""], labels | {BACKUP_STOP.name: "true"})
+    labels[BACKUP_LOAD.name] = database.build_load()  # earlier snapshots may be dumps
+    if database.explain_no_dump():
+        return dict.fromkeys(targets, labels | {BACKUP_STOP.name: "true"})
+    return dict.fromkeys(targets, labels | {BACKUP_DUMP.name: database.build_dump()})
+
+
+def with_recipe_labels(own: Labels, recipe: Labels) -> dict[str, str]:
+    """Return a volume's own labels, and those of its recipe that do not contradict them."""
+    dropped = set[str]()
+    if BACKUP_DUMP.is_set(own):  # the recipe's load may not read its format
+        dropped |= {BACKUP_LOAD.name, BACKUP_STOP.name}
+    if BACKUP_BEFORE.is_set(own) or BACKUP_AFTER.is_set(own):
+        dropped.add(BACKUP_STOP.name)
+    if BACKUP_STOP.read(own):
+        dropped.add(BACKUP_DUMP.name)
+    return {**{key: text for key, text in recipe.items() if key not in dropped}, **own}

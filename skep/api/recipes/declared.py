@@ -1,0 +1,198 @@
+"""Fit a recipe to the service that declares its database."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from shlex import join, quote
+from typing import Final
+
+from msgspec import Struct
+
+from skep.api.databases import is_database, is_within
+from skep.api.labels.replication import has_role_probe
+from skep.api.labels.secret_variables import (
+    find_env_files,
+    find_source,
+    find_sources,
+    list_sources,
+    parse_variables,
+)
+from skep.api.labels.table.backups import BACKUP_STOP
+from skep.api.labels.table.databases import DATABASE, DATABASE_PATH
+from skep.api.mount_targets import clean_target
+from skep.api.recipes.recipe import RECIPES, WARNING_PREFIX, Recipe
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.tasks import TaskSpec
+
+_VALUE_FUNCTION: Final = r"""value() {
+    eval "set -- \"\$$1\" \"\$$1_FILE\""
+    if [ -n "$2" ]; then cat "$2"; else printf %s "$1"; fi
+}"""
+_DUMP_FUNCTIONS: Final = f"""refuse() {{ echo "$1: back up with {BACKUP_STOP}=true" >&2; exit 1; }}
+require() {{ for name; do command -v $name >/dev/null || refuse "the image lacks $name"; done; }}
+find_file() {{ find "$@" -prune -o -type f -print | head -n 1; }}"""
+# The volume may be the home folder of the server's user.
+_DISPENSABLE_FILES: Final = ("lost+found", ".*history", ".lesshst", ".cache")
+
+
+class DeclaredDatabase(Struct, frozen=True):
+    """A recipe, and the template and labels of a service or task that selects it."""
+
+    recipe: Recipe
+    template: TaskSpec
+    labels: Mapping[str, str]
+
+    @property
+    def path(self) -> str:
+        """The server's folder, or SQLite's file; "" if it is unknown."""
+        path = (
+            DATABASE_PATH.read(self.labels)
+            or self._find_option(self.recipe.path_options)
+            or self._variables.get(self.recipe.path_variable, "")
+        )
+        return clean_target(path) if path.startswith("/") else self.recipe.path
+
+    @property
+    def passwords(self) -> tuple[str, ...]:
+        """The variables whose values the node sets in the server."""
+        return () if self.recipe.start and not self._has_plain_command else self.recipe.passwords
+
+    def list_password_source_ids(self) -> set[str]:
+        """Return the secrets and configs that may supply these variables."""
+        if not self.passwords:
+            return set()
+        by_name = find_sources(self.template, self.labels)
+        paths = (self._variables.get(f"{name}_FILE") for name in self.passwords)
+        sources = (
+            *find_env_files(self.template, self.labels),
+            *map(by_name.get, self.passwords),
+            *(find_source(self.template, path) for path in paths if path),
+        )
+        return {source.id for source in sources if source}
+
+    def list_mounts(self) -> list[Mount]:
+        """Return the mounts with the database's files; all candidates if no mount has its path."""
+        log = self._variables.get(self.recipe.log_variable, "")
+        if first := self._find_mount(self.path):
+            second = self._find_mount(log)
+            return [first, second] if second and second is not first else [first]
+        written = (mount for mount in self._container.Mounts if not mount.ReadOnly)
+        return [mount for mount in written if is_database("", mount.Target, self.labels)]
+
+    def explain_no_dump(self) -> str:
+        """Return why a backup must stop the service and copy its files; "" if the dump works."""
+        if not self.path:
+            return f"the label {DATABASE_PATH} does not name its file"
+        if not (mount := self._find_mount(self.path)):
+            return f"it mounts no volume at {self.path}"
+        if any(m.VolumeOptions and m.VolumeOptions.Subpath for m in self.list_mounts()):
+            return "it mounts only a subpath of its volume"
+        if not self.recipe.servers:
+            return "it has mounts inside its volume" if self._list_nested(mount) else ""
+        return self._explain_unusual_server()
+
+    def _explain_unusual_server(self) -> str:
+        if not self._has_plain_command and not has_role_probe(self.labels):
+            return "its command or entrypoint is more than the server with options"
+        if setting := self._find_setting(self.recipe.stops_for):
+            return f"it has {setting}"
+        login, setting = self.recipe.login_variable, self._find_setting(self.recipe.needs_login)
+        has_login = self._variables.keys() & {login, f"{login}_FILE"}
+        return f"it has {setting} without {login}" if setting and not has_login else ""
+
+    def build_script(self, *parts: str) -> str:
+        """Return a shell script that runs parts of the recipe."""
+        port = self._find_option(self.recipe.port_options)
+        settings = f"data={quote(self.path)} port={port if port.isdecimal() else self.recipe.port}"
+        if not self.recipe.servers and (mount := self._find_mount(self.path)):
+            settings += f" volume={quote(clean_target(mount.Target))}"
+        return "\n".join(["set -e", settings, _VALUE_FUNCTION, self.recipe.setup, *parts])
+
+    def build_dump(self) -> str:
+        """Return the dump command. A server's first looks for files that its dump would lack."""
+        checks = self._list_dump_checks() if self.recipe.servers else []
+        return self.build_script(_DUMP_FUNCTIONS, *checks, self.recipe.dump)
+
+    def build_load(self) -> str:
+        """Return the load command, whose arguments are those of the service."""
+        if not self._has_plain_arguments:
+            return self.build_script("set --", self.recipe.load)
+        has_server = not {*self._container.Args[:1]}.isdisjoint(self.recipe.servers)
+        return self.build_script("shift" if has_server else "", self.recipe.load)
+
+    def build_flush(self) -> str:
+        """Return the command before a move's copy; "" if it may not reach the database."""
+        return "" if self.explain_no_dump() else self.build_script(self.recipe.flush)
+
+    def _list_dump_checks(self) -> list[str]:
+        mounts, log = self.list_mounts(), self._variables.get(self.recipe.log_variable)
+        targets = [clean_target(mount.Target) for mount in mounts]
+        others = [p for mount in mounts for p in self._list_nested(mount) if p not in targets]
+        others += [clean_target(log)] if log else []
+        skipped = _join_tests("-name", _DISPENSABLE_FILES) + _join_tests("-path", others)
+        own = _join_tests("-name", self.recipe.own_files)
+        inside = "|".join(f"{quote(target)}/*" for target in targets)
+        warn = f'echo "{WARNING_PREFIX}the dump lacks the volume\'s other files, such as $file" >&2'
+        refuse = 'refuse "a dump would lack the volume\'s other files, such as $file"'
+        return [
+            "require docker-entrypoint.sh find",
+            f'case $data/ in {inside}) ;; *) refuse "$data is outside the volume" ;; esac',
+            f'file=$(find_file {join(targets)} \\( -path "$data" {skipped}\\))',
+            # A replication group cannot stop, and its members set old data aside.
+            f'[ -z "$file" ] || {warn if has_role_probe(self.labels) else refuse}',
+            # An unknown file in the server's own folder may belong to an extension.
+            f'file=$(find_file "$data" -mindepth 1 \\( -type l {skipped}{own}\\))',
+            f'[ -z "$file" ] || {warn}',
+        ]
+
+    @property
+    def _container(self) -> ContainerSpec:
+        return self.template.ContainerSpec or ContainerSpec()
+
+    @property
+    def _variables(self) -> dict[str, str]:
+        """The variables that are not empty. One from a secret has its target as the value."""
+        pairs = (entry.partition("=") for entry in self._container.Env)
+        return {name: value for name, _, value in pairs if value} | parse_variables(self.labels)
+
+    @property
+    def _has_plain_arguments(self) -> bool:
+        first = next(iter(self._container.Args), "-")
+        return first in self.recipe.servers or first.startswith("-") or first.endswith(".conf")
+
+    @property
+    def _has_plain_command(self) -> bool:
+        return self._has_plain_arguments and not self._container.Command
+
+    def _find_option(self, names: Sequence[str]) -> str:
+        words = re.split(r"[\s=]+", " ".join([*self._container.Command, *self._container.Args]))
+        for name in names:
+            with suppress(ValueError, IndexError):
+                return words[words.index(name) + 1]
+        return ""
+
+    def _find_setting(self, pattern: str) -> str:
+        settings = [*self._container.Args, *self._variables] if pattern else []
+        return next((match[0] for text in settings if (match := re.search(pattern, text))), "")
+
+    def _find_mount(self, path: str) -> Mount | None:
+        mounts = (mount for mount in self._container.Mounts if is_within(path, mount.Target))
+        return max(mounts, key=lambda mount: len(clean_target(mount.Target)), default=None)
+
+    def _list_nested(self, mount: Mount) -> list[str]:
+        paths = [clean_target(m.Target) for m in self._container.Mounts if m is not mount]
+        paths += [source.path for source in list_sources(self.template)]
+        return [path for path in paths if is_within(path, mount.Target)]
+
+
+def find_database(template: TaskSpec, labels: Mapping[str, str]) -> DeclaredDatabase | None:
+    """Return the database that a service's labels declare."""
+    recipe = RECIPES.get(DATABASE.read(labels))
+    return recipe and DeclaredDatabase(recipe, template, labels)
+
+
+def _join_tests(test: str, patterns: Iterable[str]) -> str:
+    return "".join(f"-o {test} {quote(pattern)} " for pattern in patterns)

@@ -1,0 +1,71 @@
+"""`Recipe`, and the recipes of this folder."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Mapping
+from importlib.resources import files
+from typing import Any, Final
+
+from msgspec import Struct, convert
+
+from skep.api.labels.table.databases import DatabaseKind
+
+TRY_AGAIN: Final = 75
+"""The exit code of `set_passwords` on a server that is still starting, or on a standby."""
+WARNING_PREFIX: Final = "skep: warning: "
+"""Marks a line of a dump command's standard error as a warning of the backup."""
+INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
+
+
+class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The scripts for one kind of database. A file inherits the keys of the file that it `extends`.
+
+    Scripts are for a POSIX shell, and run after `setup`. They get `$data`, `$port`, and the
+    function `value NAME`, which prints a variable or the file in `NAME_FILE`.
+
+    servers:         the programs with which a command may begin.
+    path, port:      the official image's defaults.
+    path_options, port_options, path_variable:  the settings that change them.
+    log_variable:    names a second folder with the database's files.
+    own_files:       the names in the data's folder that a dump stands for.
+    stops_for:       matches the arguments and variables with which the dump cannot work.
+    needs_login:     as `stops_for`, unless the service has `login_variable`.
+    passwords:       the variables whose values the server is made to accept.
+    start:           precedes the image's entrypoint, and may change its arguments.
+    set_passwords:   exits with 0 once the server accepts the passwords.
+    load:            gets the server's options as arguments, and sees no init scripts.
+    """
+
+    title: str
+    servers: tuple[str, ...] = ()
+    path: str = ""
+    port: int = 0
+    path_options: tuple[str, ...] = ()
+    port_options: tuple[str, ...] = ()
+    path_variable: str = ""
+    log_variable: str = ""
+    own_files: tuple[str, ...] = ()
+    stops_for: str = ""
+    needs_login: str = ""
+    login_variable: str = ""
+    passwords: tuple[str, ...] = ()
+    setup: str = ""
+    health: str = ""
+    start: str = ""
+    set_passwords: str = ""
+    dump: str
+    load: str
+    flush: str
+    query: str
+
+
+def _read(name: str) -> dict[str, Any]:
+    keys = tomllib.loads(files(__package__).joinpath(f"{name}.toml").read_text())
+    return _read(base) | keys if (base := keys.pop("extends", "")) else keys
+
+
+# Read at the import, since an upgrade replaces the files under a running daemon.
+RECIPES: Final[Mapping[DatabaseKind, Recipe]] = {
+    kind: convert(_read(kind), Recipe) for kind in DatabaseKind if kind is not DatabaseKind.NONE
+}
