@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import shlex
 
+import msgspec
 import pytest
 import yaml
 
+from skep.api.recipes.declared import find_database
+from skep.api.types.services import ServiceSpec
 from tests.integration.application.images import save_database
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
@@ -34,6 +37,11 @@ DOCUMENTS = (
     UPSERT.format("kept"),
     UPSERT.format("lost"),
     "mongoexport --type csv -f item --noHeaderLine",
+)
+WITH_UPLOAD = (
+    f"{CREATE}; SELECT writefile('/data/upload', 'beside')",
+    SQL[1],
+    f"{SQL[2]} WHERE length(readfile('/data/upload')) = 6",
 )
 SWEDISH = (*SQL[:2], f"{SQL[2]} WHERE 'anna' < 'Bo' AND 'z' < 'ä'")
 # The row is larger than the dump's default limit, and its escapes exceed the server's.
@@ -68,8 +76,11 @@ def configure_postgres_with_wal_volume():
             "POSTGRES_INITDB_WALDIR": "/var/lib/postgresql/wal",
         },
     )
-    labels = compose["services"]["db"]["deploy"].pop("labels")
-    return compose | {"volumes": {name: {"labels": labels} for name in ("rows", "wal")}}
+    # The load would fail on this table if it ran the init scripts.
+    target = "/docker-entrypoint-initdb.d/first.sql"
+    compose["services"]["db"]["configs"] = [{"source": "first", "target": target}]
+    configs = {"first": {"content": "\\c postgres\nCREATE TABLE first ();"}}
+    return compose | {"volumes": {"rows": None, "wal": None}, "configs": configs}
 
 
 RECIPES = {
@@ -78,7 +89,8 @@ RECIPES = {
     "mysql": (configure(example("backup-recipes.md", "mysql"), **MYSQL_SETTINGS), MYSQL, LARGE_ROW),
     "mariadb": (
         configure(example("backup-recipes.md", "mariadb"), **MYSQL_SETTINGS),
-        MYSQL.replace("mysql", "mariadb"),
+        "mariadb --defaults-extra-file=/var/lib/mysql/.my-healthcheck.cnf -e 'DO 0' && "
+        + MYSQL.replace("mysql", "mariadb"),
         LARGE_ROW,
     ),
     "mongo": (
@@ -99,9 +111,14 @@ RECIPES = {
         "redis-cli -e -n 31 $1",
         REDIS,
     ),
-    "redis-hook": (
-        configure(example("backup-recipes.md", "redis-hook"), command="--dbfilename shop.rdb"),
-        "redis-cli -e $1",
+    "redis-stop": (
+        configure(example("backup-recipes.md", "redis"), command=f"--requirepass {PASSWORD}"),
+        f"REDISCLI_AUTH={PASSWORD} redis-cli -e $1",
+        REDIS,
+    ),
+    "redis-rdb": (
+        configure(example("backup-recipes.md", "redis"), command="--dbfilename a.rdb --port 7000"),
+        "redis-cli -p 7000 -e $1",
         REDIS,
     ),
     "sqlite": (
@@ -109,7 +126,7 @@ RECIPES = {
             example("backup-recipes.md", "sqlite"), healthcheck={"test": "true", "interval": "1s"}
         ),
         SQLITE,
-        SQL,
+        WITH_UPLOAD,
     ),
 }
 
@@ -131,6 +148,14 @@ def deploy(manager, stack, compose):
 
 def find_container(manager, stack):
     return manager.docker("ps", "-q", f"--filter=name={stack}_db.1.").stdout.strip() or "none"
+
+
+def flush(manager, stack):
+    """Run the command that precedes a move's copy."""
+    text = manager.docker("service", "inspect", "-f", "{{json .Spec}}", f"{stack}_db").stdout
+    spec = msgspec.json.decode(text, type=ServiceSpec)
+    script = find_database(spec.TaskTemplate, spec.Labels).build_flush()
+    manager.docker("exec", find_container(manager, stack), "sh", "-c", script)
 
 
 def run_client(manager, stack, client, statement):
@@ -162,8 +187,10 @@ def test_recipe_brings_the_rows_back(swarm, name):
     deploy(manager, name, yaml.safe_dump(compose))
     run_client(manager, name, client, create)
 
-    shell.run(manager, f"skep volume backup {name}_rows")
+    assert "dump lacks" not in shell.run(manager, f"skep volume backup {name}_rows")
     run_client(manager, name, client, change)
+    if name != "mongo":  # its stand-in lacks mongosh
+        flush(manager, name)
     assert "is proven" in shell.run(manager, f"skep volume trial {name}_rows", timeout_s=200)
     shell.run(manager, f"skep volume restore {name}_rows --replace", timeout_s=200)
 
@@ -179,7 +206,7 @@ def test_recipe_brings_the_rows_back(swarm, name):
 def test_health_check_and_backup_of_skep_init_work(swarm, name):
     manager, (compose, client, (create, change, read)) = swarm[0], RECIPES[name]
     manager.docker("load", stdin=save_database(name))
-    db = {k: v for k, v in compose["services"]["db"].items() if k not in ("deploy", "healthcheck")}
+    db = {k: v for k, v in compose["services"]["db"].items() if k not in ("x-skep", "healthcheck")}
     stack, file = f"init-{name}", shell.home(manager) / "compose.yaml"
     file.write_text(yaml.safe_dump(compose | {"name": stack, "services": {"db": db}}))
 
@@ -192,6 +219,22 @@ def test_health_check_and_backup_of_skep_init_work(swarm, name):
     shell.run(manager, f"skep volume restore {stack}_rows --replace", timeout_s=200)
     assert run_client(manager, stack, client, read) == "kept"
     manager.docker("stack", "rm", stack)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("s3")
+def test_dump_omits_no_other_file_silently(swarm):
+    manager, folder = swarm[0], "/var/lib/postgresql/data"
+    manager.docker("load", stdin=save_database("postgres"))
+    compose = configure(example("database.md", "postgres"), {"PGDATA": f"{folder}/pg"})
+    del compose["services"]["db"]["x-skep"]["backup"]
+    deploy(manager, "other", yaml.safe_dump(compose))
+
+    run_client(manager, "other", "touch $1", f"{folder}/pg/notes.txt")
+    assert f"such as {folder}/pg/notes.txt" in shell.run(manager, "skep volume backup other_rows")
+    run_client(manager, "other", "touch $1", f"{folder}/cat.jpg")
+    assert f"such as {folder}/cat.jpg" in shell.run(manager, "skep volume backup other_rows", 1)
+    manager.docker("stack", "rm", "other")
 
 
 FOLDERS = """

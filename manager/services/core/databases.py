@@ -51,7 +51,7 @@ def map_recipe_labels(spec: ServiceSpec, image_volumes: Collection[str]) -> dict
         return {}
     path, targets = database.path, [mount.Target for mount in database.list_mounts()]
     is_mounted = any(is_within(path, mount.Target) for mount in list_mounts(spec.TaskTemplate))
-    labels = {BACKUP_QUERY.name: database.build_script(database.recipe.query)} if path else {}
+    labels = {BACKUP_QUERY.name: query} if (query := database.build_query()) else {}
     # No load can fill a volume that only the image declares, even inside a volume of the spec.
     if not is_mounted or build_anonymous_volume_name(spec.Name, 1, path) in image_volumes:
         return dict.fromkeys([*targets, ""], labels | {BACKUP_STOP.name: "true"})

@@ -127,6 +127,10 @@ class DeclaredDatabase(Struct, frozen=True):
         """Return the command before a move's copy; "" if it may not reach the database."""
         return "" if self.explain_no_dump() else self.build_script(self.recipe.flush)
 
+    def build_query(self) -> str:
+        """Return the query of a trial restore; "" if it may not reach the database."""
+        return "" if self.explain_no_dump() else self.build_script(self.recipe.query)
+
     def _list_dump_checks(self) -> list[str]:
         mounts, log = self.list_mounts(), self._variables.get(self.recipe.log_variable)
         targets = [clean_target(mount.Target) for mount in mounts]

@@ -94,6 +94,7 @@ def _make_mysql():
     programs = [_find("mysql", name) for name in ("mysqld", "mysql", "mysqldump", "mysqladmin")]
     prefix = programs[0].parents[1]
     files = [prefix / "share/mysql/english", prefix / "lib/plugin/component_reference_cache.so"]
+    files.append(prefix / "lib/plugin/component_validate_password.so")
     return _make_mysql_image("mysql:9", [_copy(programs, files)], "mysqld")
 
 

@@ -9,7 +9,7 @@ done
 leave_root mysql /var/lib/mysql "$server" "$@"
 [ ! -e /var/lib/mysql/mysql ] || exec "$server" "$@"
 
-[ -n "$MYSQL_ROOT_PASSWORD" ] || refuse "set the password of root"
+[ -n "$MYSQL_ROOT_PASSWORD$MYSQL_ALLOW_EMPTY_PASSWORD" ] || refuse "set the password of root"
 case $client in
 mysql) mysqld "$@" --initialize-insecure ;;
 mariadb) mariadb-install-db "$@" --skip-test-db --auth-root-authentication-method=normal ;;
@@ -26,6 +26,11 @@ export MYSQL_PWD="$MYSQL_ROOT_PASSWORD"
 [ -z "$MYSQL_DATABASE" ] || sql -e "CREATE DATABASE $MYSQL_DATABASE"
 [ -z "$MYSQL_USER" ] ||
     sql -e "CREATE USER $MYSQL_USER IDENTIFIED BY '$MYSQL_PASSWORD'; GRANT ALL ON $MYSQL_DATABASE.* TO $MYSQL_USER"
+if [ $client = mariadb ]; then
+    token=$(cat /proc/sys/kernel/random/uuid)
+    sql -e "CREATE USER healthcheck@localhost IDENTIFIED BY '$token'"
+    printf '[client]\nuser=healthcheck\npassword=%s\n' "$token" >/var/lib/mysql/.my-healthcheck.cnf
+fi
 for script in /docker-entrypoint-initdb.d/*; do
     case $script in
     *.sh) . "$script" ;;

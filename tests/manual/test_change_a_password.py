@@ -1,0 +1,110 @@
+"""A declared database follows its secret: docs/guides/change-a-password.md, with real servers."""
+
+from __future__ import annotations
+
+import pytest
+import yaml
+
+from tests.integration.application.images import save_database
+from tests.manual import shell
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import example
+from tests.support.waiting import wait_until
+
+pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(900)]
+
+HOSTS = 1
+AWKWARD = ' it\'s \\ "$(id)" `id` :a %s ä;\n-- Marker7\\'
+LOGINS = {
+    "postgres": 'PGPASSWORD=$1 psql -h "$(hostname)" -U postgres -c "$2"',
+    **{
+        client: f'for u in root shop; do MYSQL_PWD=$1 {client} -h "$(hostname)" -u $u -e "$2"; done'
+        for client in ("mysql", "mariadb")
+    },
+}
+
+
+def find_container(host, service):
+    return host.docker("ps", "-q", f"--filter=name={service}.1.").stdout.strip()
+
+
+def accepts(host, stack, password):
+    login = ("sh", "-ec", LOGINS[stack.partition("-")[0]], "sh", password, "SELECT 1")
+    container = find_container(host, f"{stack}_db")
+    return host.docker("exec", container, *login, check=False).returncode == 0
+
+
+def deploy(host, stack, *options):
+    """Deploy a database that logs every statement, and a client with the same secret."""
+    kind, secret = stack.partition("-")[0], "/run/secrets/db_password"
+    compose = yaml.safe_load(
+        example("database.md" if kind == "postgres" else "backup-recipes.md", kind)
+    )
+    db = compose["services"]["db"]
+    del db["x-skep"]["backup"]
+    db["command"] = ["-c", "log_statement=all"]
+    if kind != "postgres":
+        db["command"] = ["--general-log", "--general-log-file=/tmp/general.log", *options]
+        db["environment"] |= {
+            "MYSQL_DATABASE": "shop",
+            "MYSQL_USER": "shop",
+            "MYSQL_PASSWORD_FILE": secret,
+        }
+    web = {"image": "busybox", "command": "sleep 1000", "stop_signal": "SIGKILL"}
+    compose["services"]["web"] = web | {"secrets": ["db_password"]}
+    compose["secrets"]["db_password"]["name"] = stack
+    host.docker("load", stdin=save_database(kind))
+    host.docker("secret", "create", stack, "-", stdin=b"first\n")
+    (shell.home(host) / "compose.yaml").write_text(yaml.safe_dump(compose))
+    shell.run(host, f"docker stack deploy --detach=false -c compose.yaml {stack}", timeout_s=300)
+
+
+@pytest.mark.parametrize(
+    "kind", ["postgres", *(pytest.param(k, marks=pytest.mark.soak) for k in ("mysql", "mariadb"))]
+)
+def test_server_follows_a_rotation_through_a_kill_and_a_rollback(swarm, kind):
+    host = swarm[0]
+    deploy(host, kind)
+    (shell.home(host) / "new").write_text(AWKWARD)
+    old = find_container(host, f"{kind}_db")
+
+    shell.run(host, f"skep secret rotate --detach {kind} new")
+    wait_until(lambda: find_container(host, f"{kind}_db") not in ("", old), "the new task", 120)
+    host.kill()
+    host.start()
+    wait_until(lambda: not host.docker("node", "ls", check=False).returncode, "the manager", 120)
+    shell.run(host, f"skep secret rotate {kind} new", timeout_s=200)
+
+    assert (accepts(host, kind, AWKWARD), accepts(host, kind, "first")) == (True, False)
+    db = find_container(host, f"{kind}_db")
+    files = "find /tmp /var/lib -name general.log -exec cat {} +"
+    traces = shell.run(host, f"docker logs {db}; docker inspect {db}; docker exec {db} {files}")
+    assert "SELECT 1" in traces
+    assert [text for text in ("Marker7", b"Marker7".hex()) if text in traces] == []
+    shell.run(host, f"skep secret rollback {kind}", timeout_s=200)
+    assert (accepts(host, kind, AWKWARD), accepts(host, kind, "first")) == (False, True)
+    host.docker("stack", "rm", kind)
+
+
+OBSTACLES = {
+    "postgres": "sed -i '/^local/s/trust/scram-sha-256/' $PGDATA/pg_hba.conf",
+    "mysql": "MYSQL_PWD=first mysql -u root -e "
+    "\"INSTALL COMPONENT 'file://component_validate_password'\"",
+}
+
+
+@pytest.mark.parametrize("kind", ["postgres", pytest.param("mysql", marks=pytest.mark.soak)])
+def test_refused_password_leaves_the_server_and_its_clients_working(swarm, kind):
+    host, stack = swarm[0], f"{kind}-strict"
+    deploy(host, stack)
+    host.docker("exec", find_container(host, f"{stack}_db"), "sh", "-c", OBSTACLES[kind])
+    web = find_container(host, f"{stack}_web")
+
+    rotate = example("change-a-password.md", "declared", {"db_password": stack})
+    output = shell.run(host, rotate, exit_code=3, timeout_s=200)
+
+    assert "it has refused the change" in output
+    assert accepts(host, stack, "first")
+    shell.run(host, f"skep secret rollback {stack}", timeout_s=200)
+    assert find_container(host, f"{stack}_web") == web
+    host.docker("stack", "rm", stack)
