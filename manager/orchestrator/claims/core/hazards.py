@@ -34,11 +34,10 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.replication import is_replication_group
 from skep.api.databases import declares_database, get_program_image, is_database, is_database_server
 from skep.api.image_mounts import get_unpinned_source
-from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
+from skep.api.labels.volume_use import is_member_state
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import describe_data
-from skep.api.types.containers import Mount
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -88,12 +87,7 @@ def is_group_reduced(old: ServiceSpec, new: ServiceSpec) -> bool:
         if (data := to_data_mount(old, 1, mount)) and data.is_written
     ]
     dropped = [mount for mount, data in written if (data.source, data.target) not in kept]
-    return len(dropped) < len(written) and all(map(_is_member_state, dropped))
-
-
-def _is_member_state(mount: Mount) -> bool:
-    labels = (mount.VolumeOptions and mount.VolumeOptions.Labels) or {}
-    return labels.get(BACKUP_SCHEDULE.name) == "off"
+    return len(dropped) < len(written) and all(map(is_member_state, dropped))
 
 
 def iter_global_hazards(

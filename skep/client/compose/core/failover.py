@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.labels.table.databases import FAILOVER
 from skep.api.labels.table.replication import (
     REPLICATION_LAG,
@@ -18,7 +17,8 @@ from skep.api.labels.table.replication import (
     REPLICATION_SWITCHOVER,
     REPLICATION_SYNCED,
 )
-from skep.api.labels.table.services import STATEFUL
+from skep.api.labels.table.services import STATEFUL, VOLUME_USE
+from skep.api.types.claims import VolumeUse
 from skep.api.types.stack_builds import MAIN_CONTEXT, BuildSettings
 from skep.client.compose.core.build_schema import SERVICE_SCHEME
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild, derive_repository
@@ -136,7 +136,7 @@ def _add_volumes_and_secret(namespace: Namespace, key: str) -> None:
     model["volumes"][get_state_key(key)] = Section(
         mount.location,
         name=namespace.qualify(get_state_key(key)) + "-{{.Task.Slot}}",
-        labels={BACKUP_SCHEDULE.name: "off"},
+        labels={VOLUME_USE.name: VolumeUse.MEMBER.value},
     )
     model["secrets"][get_secret_key(key)] = Section(mount.location, driver="generate")
 
