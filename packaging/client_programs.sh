@@ -79,6 +79,14 @@ install_gunicorn() { # with a driver for PostgreSQL
         --target env gunicorn==27.0.1 psycopg2-binary==2.9.13
 }
 
+install_patroni() { # with its libraries, and the etcd of Debian 13
+    local pip=("$top/../../.venv/bin/python" -m pip install -q --disable-pip-version-check --target env/lib)
+    "${pip[@]}" patroni==4.1.6 python-etcd==0.4.5 psycopg2-binary==2.9.13 cryptography==50.0.2
+    "$top/../../packaging/take_packages.sh" trixie "$PWD/tree" 'etcd-server=3.5.*' ||
+        fail "cannot download Debian's package of etcd; this needs apt-get and dpkg."
+    install -D -t env/bin tree/usr/bin/etcd
+}
+
 install_rclone() { # an S3 server; Debian's rclone is too old to be one
     conda_install "$PWD/env" rclone=1.73.3
 }

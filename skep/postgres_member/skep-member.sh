@@ -9,7 +9,14 @@ trial-health) # the temporary server of init scripts has no address in line 6
     [ -n "$(sed -n 6p "$PGDATA/postmaster.pid")" ] &&
         exec pg_isready -q -h 127.0.0.1 -p "$(sed -n 4p "$PGDATA/postmaster.pid")"
     ;;
-postgres | status | switchover | clone | rewind | fence)
+fence) # clients wait for this hook of Patroni, so it only asks the running program
+    exec /usr/bin/python3 -ISB -c '
+import socket, sys
+connection = socket.create_connection(("127.0.0.1", 8009), 30)
+connection.sendall(b"GET /fence HTTP/1.0\r\n\r\n")
+sys.exit(not connection.makefile().readline().startswith("HTTP/1.0 200"))'
+    ;;
+postgres | status | switchover | clone | rewind)
     export PYTHONPATH="/opt/skep-member:/opt/skep-member/lib${PYTHONPATH:+:$PYTHONPATH}"
     exec /usr/bin/python3 -B -m skep.postgres_member "$@"
     ;;

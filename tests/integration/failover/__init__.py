@@ -1,0 +1,1 @@
+"""PostgreSQL with Patroni and etcd, on three real nodes."""

@@ -1,0 +1,63 @@
+"""Stand-ins for a member's two base images, with which its build needs no network."""
+
+import os
+import sys
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+from tests.integration.application.images import _copy, _make_postgres
+from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
+from tests.manual.pages import ROOT
+from tests.support.programs import require_program
+
+CONTEXT = ROOT / "skep/postgres_member"
+_PYTHON = Path(sys.executable).resolve()
+_UNUSED = ("test", "site-packages", "config-", "idlelib", "sitecustomize", "lib2to3", "ensurepip")
+_UNUSED += ("tkinter", "distutils", "pydoc_data", "turtle", "unittest")
+
+
+def save_member_bases():
+    """Return an archive of `make_member_bases`."""
+    return docker_archive(make_member_bases())
+
+
+@cache
+def make_member_bases():
+    """Return `postgres:17` with Patroni installed, and etcd's image."""
+    postgres = _make_postgres()
+    return [replace(postgres, layers=[*postgres.layers, *_make_patroni_layers()]), make_etcd()]
+
+
+def make_etcd():
+    """Return an image with Debian's etcd, under the name that the Dockerfile uses."""
+    name = (CONTEXT / "Dockerfile").read_text().partition("ARG ETCD=")[2].split()[0]
+    program = ImageFile("usr/local/bin/etcd", require_program("etcd", "patroni").read_bytes())
+    return ImageSpec([name], [make_layer([program])])
+
+
+def find_libraries():
+    """Return the folder with Patroni and psycopg2."""
+    return require_program("etcd", "patroni").resolve().parents[1] / "lib"
+
+
+def _make_patroni_layers():
+    names = ("pg_basebackup", "pg_rewind", "pg_controldata", "pg_waldump")
+    programs = [require_program(name, "postgresql").resolve() for name in names]
+    library, packages = Path(os.__file__).parent, find_libraries()
+    files = [programs[0].parents[1] / "lib/libpqwalreceiver.so"]
+    for top, unused in ((library, _UNUSED), (packages, ("wcwidth", "tzdata", "click"))):
+        for entry in top.iterdir():
+            if not entry.name.startswith(unused):
+                paths = (entry, *entry.rglob("*"))
+                files += [path for path in paths if path.is_file() and ".opt-" not in path.name]
+    links = [
+        ImageFile("usr/bin/python3", str(_PYTHON)),
+        ImageFile("opt/skep-member/lib", str(packages)),
+        # The stand-in has only /bin on its PATH.
+        *(
+            ImageFile(f"bin/{name}", f"/usr/local/bin/{name}")
+            for name in ("etcd", "skep-member", "skep-member-rewind")
+        ),
+    ]
+    return [_copy([_PYTHON, *programs], files), make_layer(links)]
