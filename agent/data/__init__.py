@@ -5,6 +5,7 @@
     handlers.py    the function for each type of step
     staging.py     creates, installs and discards staging volumes, and retires old data
     commands.py    runs a user's command in a container
+    dumps.py       stages a database's dump for its standby copy
     trials.py      examines the task of a trial restore
     inventory.py   lists the named volumes for the managers; sizes.py measures them
     restic/        backs up volumes to repositories, and fetches them

@@ -9,6 +9,7 @@ from agent.data import routes
 from agent.data.cluster import routes as cluster_routes
 from agent.data.copy.core.rsync import SILENCE_TIMEOUT_S
 from agent.data.copy.source import CopySource
+from agent.data.copy.standby_target import StandbyTarget
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv
 from agent.data.handlers import build_handlers
@@ -25,7 +26,8 @@ from skep.process.tasks import wait_forever
 def _create(context: NodeContext) -> Hooks:
     env = DataEnv(context.engine.containers)
     dialer = PeerDialer(lambda: context.node.certificates.credentials, SILENCE_TIMEOUT_S)
-    handlers = build_handlers(CopySource(env, context.get(PeerServer)), CopyTarget(dialer))
+    source = CopySource(env, context.get(PeerServer))
+    handlers = build_handlers(source, CopyTarget(dialer), StandbyTarget(dialer))
     context.app.state.step_runner = StepRunner(env, handlers)
 
     async def recover() -> None:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
-from agent.data import commands, staging, trials
+from agent.data import commands, dumps, staging, trials
 from agent.data.cluster import steps as cluster
 from agent.data.copy.source import CopySource
+from agent.data.copy.standby_target import StandbyTarget, read_standby_copy, seed_move
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic import backup, fetch, repository
@@ -23,6 +24,9 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.ListClusterSnapshots: cluster.list_cluster_snapshots,
     steps.StageState: cluster.stage_state,
     steps.FlushTask: commands.flush_task,
+    steps.StageDump: dumps.stage_dump,
+    steps.ReadStandbyCopy: read_standby_copy,
+    steps.SeedMove: seed_move,
     steps.CreateStaging: staging.create_staging,
     steps.DiscardStaging: staging.discard_staging,
     steps.CheckInstall: staging.check_install,
@@ -40,17 +44,22 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
 }
 
 
-def build_handlers(source: CopySource, target: CopyTarget) -> dict[type, StepHandler]:
-    """Return `HANDLERS`, and the handlers that keep state between the steps of a move."""
+def build_handlers(
+    source: CopySource, target: CopyTarget, standby: StandbyTarget
+) -> dict[type, StepHandler]:
+    """Return `HANDLERS`, and the handlers that keep state between the steps of a copy."""
 
     async def discard(env: DataEnv, step: steps.DiscardStaging, progress: StepProgress) -> object:
         source.withdraw(step.OperationID)
         target.forget(step.OperationID)
+        standby.forget(step.OperationID)
         return await staging.discard_staging(env, step, progress)
 
     return {
         **HANDLERS,
         steps.OfferVolumes: source.offer,
         steps.CopyVolumes: target.copy,
+        steps.UpdateStandbyCopy: standby.update,
+        steps.FindLeftFiles: standby.find_left_files,
         steps.DiscardStaging: discard,
     }

@@ -26,7 +26,7 @@ from skep.api.labels.table.services import (
     VOLUME_COPY_OF,
     VOLUME_STAGING,
 )
-from skep.api.types.volume_steps import VolumeDefinition
+from skep.api.types.volume_steps import VolumeDefinition, build_staging_name
 from skep.process.tasks import run_to_completion
 
 _MARKS = (VOLUME_STAGING.name, VOLUME_BACKGROUND.name, VOLUME_COPY_OF.name, ANONYMOUS_LABEL)
@@ -79,6 +79,20 @@ async def retire(env: VolumesEnv, name: str, sequence: int, kept_name: str) -> s
                 _rename(env, [_build_kept_copy(env, name, sequence, kept_name)])
             )
         return _find_kept_name(env, name, kept_name)
+
+
+async def restage(env: VolumesEnv, source: str, operation_id: str, index: int) -> None:
+    """Give a staging volume, if it exists, to an operation that lacks its nth one.
+
+    Errors:  VolumeMounted, Conflict, Internal.
+    """
+    name = build_staging_name(operation_id, index)
+    async with _lock_names(env, source, name):
+        record = env.store.find(source)
+        if record is not None and record.staging_for and env.store.find(name) is None:
+            labels = {VOLUME_STAGING.name: operation_id}
+            renamed = replace(record, name=name, labels=labels, renamed_from=source)
+            await run_to_completion(_rename(env, [renamed]))
 
 
 async def finish_renames(env: VolumesEnv) -> None:

@@ -55,13 +55,15 @@ async def create_staging(
     *,
     empty: bool,
     is_background: bool = False,
+    name: str = "",
 ) -> str:
     """Create an operation's nth staging volume unless it exists, and return its name.
 
     empty:   delete the files of an earlier attempt.
+    name:    replaces the usual name.
     Errors:  VolumeMounted, Conflict, and those of `create`.
     """
-    name = build_staging_name(operation_id, index)
+    name = name or build_staging_name(operation_id, index)
     if empty:
         await _discard(env, name, operation_id)
     labels = {VOLUME_STAGING.name: operation_id}

@@ -18,6 +18,8 @@ from manager.data.operations import routes as operations
 from manager.data.operations.loop import OperationLoop
 from manager.data.restores import routes as restores
 from manager.data.snapshots import routes as snapshots
+from manager.data.standby.loop import StandbyLoop
+from manager.data.standby.passes import StandbyEnv
 from manager.data.trials import routes as trials
 from manager.data.trials.loop import run_trial_schedules
 from manager.feature import FeatureEnv, ManagerFeature
@@ -40,6 +42,7 @@ def _start_term(term: Term, env: BackupCodecEnv) -> None:
     drivers = {**create_drivers(), VolumeOperationKind.CLUSTER_BACKUP: cluster_backups}
     loop = term.add(OperationLoop(store, clock, env.open_stream, drivers))
     term.add_loop("volume operations", loop.run)
+    term.add_loop("standby copies", StandbyLoop(StandbyEnv(store, clock, env.open_stream)).run)
     term.add_loop("backup schedules", BackupLoop(store, clock).run)
     term.add_loop("trial schedules", partial(run_trial_schedules, store, clock))
     term.add_loop("cluster backups", ClusterBackupLoop(store, clock).run)

@@ -29,6 +29,7 @@ from manager.raft.proposals import NotLeader
 from manager.reporting.history import History
 from manager.reporting.stats_store import ReportProblem, StatsStore
 from manager.rollouts.analysis.core.connections import ConnectionReports
+from manager.state.core.additions import FIELDS
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.errors import LaggedBehind
@@ -47,6 +48,7 @@ from manager.state.queries.node_status import (
     mark_left,
     mark_paused,
     mark_ready,
+    mark_stop_announced,
     mark_unreachable,
 )
 from manager.state.queries.scopes import get_access_policy
@@ -265,7 +267,7 @@ class AgentSessions:
         if not self._table.pause(node_id, session_id, self._detector.now_s()):
             raise NoSession
         log.info("session.paused", node_id=node_id)
-        await self._mark_if_current(node_id, session_id, mark_paused)
+        await self._record_stop(node_id, session_id, mark_paused)
 
     async def record_disk_fault(self, node_id: str, session_id: str) -> None:
         """Give a node no tasks until it registers again. Its session keeps its usual deadlines.
@@ -283,7 +285,17 @@ class AgentSessions:
         """
         self.heartbeat(node_id, session_id)
         log.info("node.stops_tasks", node_id=node_id)
-        await self._mark_if_current(node_id, session_id, mark_unreachable)
+        await self._record_stop(node_id, session_id, mark_unreachable)
+
+    async def _record_stop(
+        self, node_id: str, session_id: str, mark: Callable[[Node], Node]
+    ) -> None:
+        """Mark a node, and store that its absence is announced, which its status soon hides."""
+        is_storable = self._store.view().schema >= FIELDS[Node]["stop_announced_ns"]
+        now_ns = self._store.now_ns() if is_storable else 0
+        await self._mark_if_current(
+            node_id, session_id, lambda node: mark_stop_announced(mark(node), now_ns)
+        )
 
     async def _mark_if_current(
         self, node_id: str, session_id: str, mark: Callable[[Node], Node]

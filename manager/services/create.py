@@ -20,6 +20,7 @@ from manager.secrets.core.revocations import (
 from manager.services.core.backup_admission import review_service_backups
 from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
+from manager.services.core.standby_admission import review_service_copies
 from manager.services.preauthorization import admit_image
 from manager.services.references import (
     authorize_secret_use,
@@ -83,6 +84,7 @@ async def create_service(
             *admission_warnings,
             *list_create_warnings(tx, tx.services.require(service_id)),
             *review_service_backups(tx, None, stored, _predict_backup_owner(env, stored)),
+            *review_service_copies(tx, None, stored),
             *image.record(tx, service_id),
             *describe_ignored_count(sent, stored),
         ]

@@ -56,6 +56,7 @@ from manager.services.core.backup_admission import review_service_backups
 from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
 from manager.services.core.spec_diff import is_same_release
+from manager.services.core.standby_admission import review_service_copies
 from manager.services.preauthorization import admit_image, authorize_redacted_update
 from manager.services.references import (
     authorize_secret_use,
@@ -166,6 +167,7 @@ async def update_service(
         update_warnings += list_update_warnings(tx, service, updated)
         update_warnings += _list_unwatched_warnings(service.spec, updated.spec)
         update_warnings += describe_omitted_guards(service.spec, updated.spec)
+        update_warnings += review_service_copies(tx, service.spec, updated.spec)
         update_warnings += review_service_backups(tx, service.spec, updated.spec)
         return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
 

@@ -10,6 +10,7 @@ from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.services.core.backup_admission import review_backups
+from manager.services.core.standby_admission import review_standby_copies
 from manager.services.references import check_image_exists
 from manager.stacks.changeset import Changeset
 from manager.stacks.claims import check_new_services, prepare_volume_claims
@@ -297,6 +298,7 @@ def _check_dependencies(changeset: Changeset) -> None:
 def _check_backups(changeset: Changeset, service_names: Collection[str]) -> None:
     if not changeset.errors:  # a refused service would still have its old labels
         removed_names = changeset.list_pruned_services()
-        errors, warnings = review_backups(changeset.tx, service_names, removed_names)
-        changeset.errors += errors
-        changeset.warnings += warnings
+        for review in (review_backups, review_standby_copies):
+            errors, warnings = review(changeset.tx, service_names, removed_names)
+            changeset.errors += errors
+            changeset.warnings += warnings

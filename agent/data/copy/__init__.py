@@ -2,6 +2,7 @@
 
     source.py         offers volumes to one peer, and serves their listings and their files
     target.py         runs a pass: list, check the space, find the stale files, copy, sync
+    standby_target.py runs the passes of standby copies; standby_sides.py keeps one complete
     volume_pass.py    runs rsync for one volume, and verifies the copy
     listing_file.py   keeps a listing on disk
     remote.py         the target's requests to the source

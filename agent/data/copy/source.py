@@ -51,7 +51,7 @@ class CopySource:
         find_program("rsync")
         records = [get_plain_volume(env.volumes, name) for name in step.Volumes]
         check = check_after_stop if step.IsFinal else check_before_stop
-        for name in step.Volumes:
+        for name in () if step.StaysInUse else step.Volumes:
             check(env, name)
         self.withdraw(step.OperationID)
         offer = self._offers[step.OperationID] = _Offer(step)

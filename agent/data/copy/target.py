@@ -50,7 +50,7 @@ class CopyTarget:
                 for index in range(len(step.Offer.Volumes))
             ]
             if passes and not step.IsFinal:
-                await check_space(env, name, *await _measure_missing(passes))
+                await check_space(env, name, *await measure_missing(passes))
             work = []
             for volume in passes:
                 entries = select_stale(volume.listing, stamps.get(volume.remote.name, set()))
@@ -61,7 +61,7 @@ class CopyTarget:
                 if step.IsFinal:
                     await stop_at_reserve(env, name, _run_final(volume, stale))
                 else:
-                    copied = await stop_at_reserve(env, name, _run_live(volume, stale))
+                    copied = await stop_at_reserve(env, name, run_live_pass(volume, stale))
                     stamps[volume.remote.name] = copied
         total_bytes = sum(volume.totals.disk_bytes for volume in passes)
         return CopyResult(TotalBytes=total_bytes, CopiedBytes=progress.done_bytes)
@@ -74,16 +74,23 @@ class CopyTarget:
             get_plain_volume(env.volumes, volume.Name)  # or the install would fail, after the stop
             check_before_stop(env, volume.Name)
         name = await create_staging(env.volumes, step.OperationID, index, volume.Owner, empty=False)
-        staging = env.build_mount(name, is_writable=True)
         remote = RemoteVolume(self._dialer, step, volume.Name)
-        listing = files.enter_context(create_listing(staging.path.parent))
-        settled_before_s = await remote.fetch_listing(listing)
-        totals = await finish_in_thread(compute_totals, listing)
-        _check_owners(volume.Name, totals, staging)
-        return VolumePass(remote, staging, listing, settled_before_s, totals, progress)
+        return await open_pass(env, remote, name, files, progress)
 
 
-async def _run_live(volume: VolumePass, stale: StaleFiles) -> set[int]:
+async def open_pass(
+    env: DataEnv, remote: RemoteVolume, name: str, files: ExitStack, progress: StepProgress
+) -> VolumePass:
+    """List a peer's volume, and check that the staging volume `name` can take its owners."""
+    staging = env.build_mount(name, is_writable=True)
+    listing = files.enter_context(create_listing(staging.path.parent))
+    settled_before_s = await remote.fetch_listing(listing)
+    totals = await finish_in_thread(compute_totals, listing)
+    _check_owners(remote.name, totals, staging)
+    return VolumePass(remote, staging, listing, settled_before_s, totals, progress)
+
+
+async def run_live_pass(volume: VolumePass, stale: StaleFiles) -> set[int]:
     """Copy while the tasks run; return the stamps of the files that are now up to date."""
     await volume.copy(stale)
     # Sync now, so that little is left to write while the service is down.
@@ -105,7 +112,7 @@ def _check_owners(name: str, totals: Totals, staging: VolumeMount) -> None:
         )
 
 
-async def _measure_missing(passes: list[VolumePass]) -> tuple[int, int]:
+async def measure_missing(passes: list[VolumePass]) -> tuple[int, int]:
     """Return the bytes and the inodes that the staging volumes still lack."""
     needed_bytes = needed_inodes = 0
     for volume in passes:

@@ -28,7 +28,7 @@ from agent.data.env import DataEnv
 from agent.data.restic.process import Write
 from skep.api.errors import SkepError
 from skep.api.ids import new_id
-from skep.api.types.volume_steps import BackUpVolume
+from skep.api.types.volume_steps import BackUpVolume, StageDump
 from skep.process.atomic_files import replace_file
 from skep.process.tasks import finish_in_thread, run_to_completion
 
@@ -89,7 +89,7 @@ class BackupCommands:
 
 
 @asynccontextmanager
-async def run_hooks(env: DataEnv, step: BackUpVolume) -> AsyncIterator[BackupCommands]:
+async def run_hooks(env: DataEnv, step: BackUpVolume | StageDump) -> AsyncIterator[BackupCommands]:
     """Run `Before`, the block and `After`. Errors: CommandFailed, OSError."""
     path = env.data_root / _JOURNAL / f"{new_id()}.json"
     commands = BackupCommands(env, path, _Entry(step.ContainerID, step.After))

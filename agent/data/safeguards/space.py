@@ -18,7 +18,7 @@ from engine.volumes.record import VolumeRecord
 from engine.volumes.staging import discard_staging
 from skep.api.errors import Internal, NoSpaceLeft, SkepError
 from skep.api.labels.table.services import VOLUME_BACKGROUND
-from skep.api.types.volume_steps import STAGING_PREFIX
+from skep.api.types.volume_steps import STAGING_PREFIX, STANDBY_PREFIX
 from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
@@ -111,7 +111,7 @@ def _choose_reserve(env: DataEnv, name: str) -> Reserve:
     volumes = _list_staging(env)
     background_ids = {v.staging_for for v in volumes if VOLUME_BACKGROUND.name in (v.labels or {})}
     is_background = any(v.name == name and v.staging_for in background_ids for v in volumes)
-    return BACKGROUND_RESERVE if is_background else RESERVE
+    return BACKGROUND_RESERVE if is_background or name.startswith(STANDBY_PREFIX) else RESERVE
 
 
 def _list_staging(env: DataEnv) -> list[VolumeRecord]:

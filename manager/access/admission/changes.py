@@ -32,6 +32,7 @@ from manager.state.objects.rollout import Rollout
 from manager.state.objects.secret import Revocation, SyncProblem
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.stack import StackRevision
+from manager.state.objects.standby_copy import StandbyCopy
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.scopes import get_access_policy
@@ -150,8 +151,8 @@ def _admit_foreign_stop(review: Review, operation: VolumeOperation, service: Ser
 
 def _admit_backup_record(
     review: Review,
-    old: VolumeBackup | BackupRepository | None,
-    new: VolumeBackup | BackupRepository | None,
+    old: VolumeBackup | BackupRepository | StandbyCopy | None,
+    new: VolumeBackup | BackupRepository | StandbyCopy | None,
 ) -> None:
     """Accept the reset of a repository, and the removal or release of a volume."""
     for record in filter(None, (old, new)):
@@ -211,6 +212,7 @@ _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "service": admit_service,
     "claim": _admit_claim,
     "volume_operation": _admit_volume_operation,
+    "standby_copy": _admit_backup_record,
     "volume_backup": _admit_backup_record,
     "backup_repository": _admit_backup_record,
     "stack_revision": _admit_stack_revision,

@@ -31,6 +31,7 @@ from manager.state.core.tables import (
     SERVICES,
     SIGNING_KEYS,
     STACK_REVISIONS,
+    STANDBY_COPIES,
     SYNC_PROBLEMS,
     TASKS,
     VOLUME_BACKUPS,
@@ -65,6 +66,7 @@ _OWNED_KINDS: Final = frozenset(
         LOCAL_IMAGES,
         VOLUME_OPERATIONS,
         VOLUME_BACKUPS,
+        STANDBY_COPIES,
         BACKUP_REPOSITORIES,
     )
 )

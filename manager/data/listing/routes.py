@@ -15,6 +15,7 @@ from manager.access.core.view import ScopedView
 from manager.data.listing.core.prune import check_request, plan_prune
 from manager.data.listing.core.removal import plan_removal, release_home
 from manager.data.listing.core.rows import Answers, compile_filters, group_volumes, render_rows
+from manager.data.listing.standby import add_standby_copies
 from manager.orchestrator.claims.core.discards import record_discard
 from manager.reporting.search import SummaryQuery
 from manager.routing.dependencies import Cluster, Query, body
@@ -78,6 +79,7 @@ async def get_cluster_volumes(request: Request, query: Query, cluster: Cluster) 
     answers, failures = await _ask_nodes(request, nodes)
     rows = [row for row, _ in await asyncio.to_thread(list_rows, answers)]
     items = [*page.select_page(rows)] if is_paged else rows[page.offset :]
+    items = await add_standby_copies(request.app.state.open_stream, view, items, now_ns)
     return JsonResponse(VolumeListing(Items=items, Total=len(rows), Failures=failures))
 
 

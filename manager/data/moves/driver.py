@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.peer_address import get_peer_address
+from manager.state.queries.standby_copies import list_standby_copies
 from skep.api.types.volume_steps import (
     CopyResult,
     CopyVolumes,
@@ -25,6 +27,7 @@ from skep.api.types.volume_steps import (
     InstallVolume,
     KeptCopy,
     OfferVolumes,
+    SeedMove,
     StepDone,
     VolumeDefinition,
     VolumeOffer,
@@ -44,6 +47,7 @@ class MoveDriver(Driver):
     async def prepare(self, run: OperationRun) -> None:
         """Copy until a pass is short, or no shorter than the one before."""
         await run.wait_while(lambda view: explain_queue(view, run.operation), _QUEUE_TIMEOUT_S)
+        await _seed_from_standby_copies(run)
         previous_s, may_flush = float("inf"), True
         for number in range(_MAX_LIVE_PASSES):
             may_flush = may_flush and await _flush(run)
@@ -96,6 +100,23 @@ class MoveDriver(Driver):
         verb = "is" if len(operation.volumes) == 1 else "are"
         node_name = get_node_name(view, operation.target_node_id)
         return f"{', '.join(operation.volumes)} {verb} now on {node_name}"
+
+
+async def _seed_from_standby_copies(run: OperationRun) -> None:
+    """Begin with the files that the target has already. A failure only lengthens the copy."""
+    operation = run.operation
+    for move_index, name in enumerate(operation.volumes):
+        for copy, index in list_standby_copies(run.view(), name, operation.owner):
+            if copy.node_id == operation.target_node_id and not copy.volumes[index].is_dump:
+                step = SeedMove(
+                    OperationID=copy.id,
+                    VolumeCount=len(copy.volumes),
+                    Index=index,
+                    MoveID=run.id,
+                    MoveIndex=move_index,
+                )
+                with suppress(StepFailed):
+                    await run.step(copy.node_id, step, StepDone)
 
 
 async def _flush(run: OperationRun) -> bool:

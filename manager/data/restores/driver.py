@@ -27,7 +27,9 @@ from manager.data.restores.core.rollback import (
     settle_failed_start,
     settle_rollback,
 )
+from manager.data.restores.core.standby import settle_standby_copies
 from manager.data.restores.stage import stage_volumes
+from manager.data.restores.standby import seal_copies
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.restore import Fallback, GroupRestore, RestoredVolume
@@ -51,6 +53,7 @@ class RestoreDriver(Driver):
 
     async def prepare(self, run: OperationRun) -> None:
         """Fill the staging volumes, and check that the node can install them."""
+        await seal_copies(run)
         await stage_volumes(run)
         await _retire_old_data(run)
         await _check_installs(run, is_final=False)
@@ -88,7 +91,7 @@ class RestoreDriver(Driver):
         # Members that only clone keep the group's data, for which its backups stay valid.
         if not operation.group or not all(v.is_empty for v in get_restore(operation).volumes):
             record_points(tx, operation)
-        return settle_claims(tx, operation)
+        return settle_claims(tx, settle_standby_copies(tx, operation))
 
     async def confirm_start(self, run: OperationRun) -> None:
         """Wait for the node and for the log, since either may hold back the report of a crash."""
@@ -114,7 +117,8 @@ class RestoreDriver(Driver):
         if not operation.volumes:
             return f"the services are now on {node_name}, without their data"
         verb = "is" if len(operation.volumes) == 1 else "are"
-        return f"{', '.join(operation.volumes)} {verb} restored on {node_name}"
+        result = "taken over by" if get_restore(operation).is_takeover else "restored on"
+        return f"{', '.join(operation.volumes)} {verb} {result} {node_name}"
 
     def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
         """Remove the claims of a restore that has failed before it could replace any data."""

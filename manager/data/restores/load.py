@@ -41,7 +41,7 @@ _LOAD_TIMEOUT_S: Final = 48 * 3600.0
 
 
 async def load_dump(
-    run: OperationRun, index: int, dump_index: int, owner: str, adapt: AdaptTask
+    run: OperationRun, index: int, dump_volume: str, owner: str, adapt: AdaptTask
 ) -> None:
     """Start the task of the nth volume unless it exists, and wait until it has succeeded.
 
@@ -58,7 +58,7 @@ async def load_dump(
             step = CreateStaging(OperationID=run.id, Index=n, Owner=owner, Folders=folders)
             await run.step(run.operation.target_node_id, step, StepDone)
         load = replace(load, task_id=new_object_id())
-        await run.update(partial(_create_task, load, targets, dump_index, adapt))
+        await run.update(partial(_create_task, load, targets, dump_volume, adapt))
     task_id = load.task_id
     await run.wait_while(lambda view: explain_load(view.tasks.get(task_id)), _LOAD_TIMEOUT_S)
     task = run.view().tasks.get(task_id)
@@ -92,7 +92,7 @@ def _require_service(state: State, load: DumpLoad) -> Service:
 def _create_task(
     load: DumpLoad,
     targets: dict[int, str],
-    dump_index: int,
+    dump_volume: str,
     adapt: AdaptTask,
     tx: Transaction,
     operation: VolumeOperation,
@@ -103,7 +103,7 @@ def _create_task(
         operation_id=operation.id,
         node_id=operation.target_node_id,
         data_volumes={path: build_staging_name(operation.id, n) for n, path in targets.items()},
-        dump_volume=build_staging_name(operation.id, dump_index),
+        dump_volume=dump_volume,
         now_ns=tx.now_ns,
     )
     tx.tasks.create(with_wire_version(tx, adapt(task, operation)))

@@ -21,9 +21,11 @@ from manager.data.restores.core.recovery import (
     plan_group,
 )
 from manager.data.restores.core.snapshots import StoredSnapshot
+from manager.data.restores.core.standby import is_newest_data
 from manager.data.restores.core.start import describe_restore
 from manager.data.restores.recover_members import clone_member, recover_members
 from manager.data.restores.snapshots import find_repository, read_snapshots
+from manager.data.restores.standby import read_offers
 from manager.orchestrator.claims.core.consumers import VolumeConsumer
 from manager.orchestrator.claims.core.member_data import find_volume_member, iter_all_members
 from manager.routing.env import ClusterEnv
@@ -71,14 +73,20 @@ async def recover_nodes(
     members = await recover_members(env, request, lost.names, target, read)
     plan.Groups.extend(m for m in members if all(m.OperationID != o.id for o in running))
     groups = _find_groups(env, view, lost.names, running, request, plan)
+    offers = [
+        {} if request.UseCopies is False else await read_offers(open_stream, view, group, at.owner)
+        for at, group in groups
+    ]
+    # A repository may be lost with the node, so it is read only if it can have the newest data.
     volumes = [
         VolumeID(name, location.owner)
-        for location, group in groups
+        for (location, group), offered in zip(groups, offers, strict=True)
         for name in list_wanted_volumes(group, request.Without)
+        if request.Repository or not is_newest_data(view, name, location.owner, offered.get(name))
     ]
     snapshots = await _read_all(env, open_stream, volumes, request.Repository)
     arrivals = defaultdict[str, list[VolumeConsumer]](list)
-    for location, group in groups:
+    for (location, group), offered in zip(groups, offers, strict=True):
         group_request = GroupRequest(
             operation_id=new_object_id(),
             node_name=lost.names[group.node_id],
@@ -92,6 +100,7 @@ async def recover_nodes(
             use_copies=request.UseCopies,
             is_forced=not is_gone(view.nodes.get(group.node_id)),
             arrivals=arrivals,
+            standby_offers=offered,
         )
         group_plan, node_id = await _start_group(env, group_request, is_dry_run=request.DryRun)
         arrivals[node_id] += group.slots

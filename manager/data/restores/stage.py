@@ -18,6 +18,7 @@ from skep.api.types.volume_steps import (
     CreateStaging,
     FetchSnapshot,
     StepDone,
+    build_staging_name,
 )
 
 
@@ -28,7 +29,7 @@ async def stage_volumes(run: OperationRun, adapt: AdaptTask = lambda task, _: ta
     """
     for index, volume in enumerate(get_restore(run.operation).volumes):
         check_source(run.view(), run.operation)
-        if (volume.snapshot is not None or volume.is_empty) and not volume.is_staged:
+        if (volume.snapshot or volume.load or volume.is_empty) and not volume.is_staged:
             await _stage(run, index, adapt)
             await run.update(partial(update_volume, index=index, is_staged=True))
 
@@ -45,9 +46,10 @@ async def _stage(run: OperationRun, index: int, adapt: AdaptTask) -> None:
         return
     # The task may mount only the volumes of its own scope.
     owner = get_owner(run.view().services.get(volume.load.service_id))
-    if not volume.load.task_id:
+    if not (volume.load.task_id or volume.standby):
         await _fetch(run, index, dump_index, owner)
-    await load_dump(run, index, dump_index, owner, adapt)
+    dump_volume = volume.standby.name if volume.standby else build_staging_name(run.id, dump_index)
+    await load_dump(run, index, dump_volume, owner, adapt)
 
 
 async def _fetch(run: OperationRun, index: int, staging_index: int, owner: str) -> None:

@@ -16,6 +16,7 @@ from manager.secrets.core.reload_admission import check_reloadable
 from manager.secrets.core.variables import check_variable_labels
 from manager.services.core.backup_admission import check_backup_labels
 from manager.services.core.databases import check_database
+from manager.services.core.standby_admission import check_standby_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.labels import host_access, identity_token, limited_socket
@@ -23,6 +24,7 @@ from skep.api.labels.backups import map_mount_backup_labels
 from skep.api.labels.check import check_labels, check_names, check_service
 from skep.api.labels.registry import list_labels
 from skep.api.labels.row import PREFIX, LabelScope, Topic
+from skep.api.labels.standby_copies import map_standby_labels
 from skep.api.labels.table.http import HTTP
 from skep.api.labels.table.privileges import IDENTITY, PRIVILEGES, SOCKETS
 from skep.api.labels.table.services import SCHEDULE, SCHEDULES
@@ -69,11 +71,11 @@ def check_service_labels(
     warnings += _run_spec_check(check_volume_labels, spec, stored)
     warnings += list_volume_label_warnings(spec)
     # A mistyped backup label would go unnoticed until the data is lost, so it is no mere warning.
-    stored_backup_labels = [
-        labels for old in stored for labels in map_mount_backup_labels(old).values()
-    ]
-    for labels in map_mount_backup_labels(spec).values():
-        check_names(labels, LabelScope.VOLUME, stored_backup_labels, level=level)
+    for map_labels in (map_mount_backup_labels, map_standby_labels):
+        stored_labels = [labels for old in stored for labels in map_labels(old).values()]
+        for labels in map_labels(spec).values():
+            check_names(labels, LabelScope.VOLUME, stored_labels, level=level)
+    warnings += _run_spec_check(check_standby_labels, spec, stored)
     warnings += _run_spec_check(check_backup_labels, spec, stored)
     if any(key.startswith(PREFIX) for key in spec.Labels):
         warnings += _check_feature_labels(spec, stored)

@@ -19,7 +19,7 @@ from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
-from manager.state.objects.restore import Restore
+from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import RemovedValue, Secret
 from manager.state.objects.service import JobRun, Revision, Service
@@ -73,6 +73,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "is_serving": 4,
         "is_silent": 5,
         "offline_since_ns": 4,
+        "stop_announced_ns": 5,
         "wireguard": 4,
     },
     StackDeployRequest: {"Accept": 5, "CommitOrders": 5, "Notes": 5, "ShowsNotes": 5},
@@ -120,7 +121,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     BackupParameters: {"is_live": 5},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},
-    Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5},
+    Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5, "is_takeover": 5, "group": 5},
+    RestoredVolume: {"node_id": 5, "standby": 5},
     AccessSettings: {"former_scopes": 5, "handovers": 5},
     AccessScope: {"ID": 5, "InheritedStacks": 5},
     Claim: {
@@ -157,6 +159,7 @@ KINDS: Final[dict[str, int]] = {
     "volume_backup": 4,
     "backup_repository": 4,
     "revocation": 5,
+    "standby_copy": 5,
 }
 """The schema version that added each object kind."""
 

@@ -32,6 +32,7 @@ from manager.state.core.tables import (
     SERVICES,
     SIGNING_KEYS,
     STACK_REVISIONS,
+    STANDBY_COPIES,
     SYNC_PROBLEMS,
     TASKS,
     USED_ID_TOKENS,
@@ -196,6 +197,7 @@ class View:
     node_volumes = _RowsAttribute(NODE_VOLUMES)
     volume_inventories = _RowsAttribute(VOLUME_INVENTORIES)
     volume_operations = _RowsAttribute(VOLUME_OPERATIONS)
+    standby_copies = _RowsAttribute(STANDBY_COPIES)
     volume_backups = _RowsAttribute(VOLUME_BACKUPS)
     backup_repositories = _RowsAttribute(BACKUP_REPOSITORIES)
     alert_queues = _RowsAttribute(ALERT_QUEUES)

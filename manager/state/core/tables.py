@@ -37,6 +37,7 @@ from manager.state.objects.secret import Revocation, Secret, SyncProblem
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import StackRevision
+from manager.state.objects.standby_copy import StandbyCopy
 from manager.state.objects.task import Task, intern_status
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import VolumeOperation
@@ -54,6 +55,7 @@ from skep.api.cluster_errors import (
 from skep.api.errors import NoSuchNetwork, NotFound
 from skep.api.labels.backups import has_backup_settings
 from skep.api.labels.certificate import get_certificate_settings, list_host_names
+from skep.api.labels.standby_copies import map_standby_labels
 from skep.api.reasons.nodes import NodeReason
 from skep.api.types.nodes import NodeState
 from skep.api.types.services import ServiceSpec
@@ -303,6 +305,10 @@ def _backup_keys(service: Service) -> tuple[str, ...]:
     return ("labelled", "templated") if is_templated else ("labelled",)
 
 
+def _standby_keys(service: Service) -> tuple[str, ...]:
+    return ("labelled",) if not service.is_removed and map_standby_labels(service.spec) else ()
+
+
 def _mounted_volume_keys(service: Service) -> list[str]:
     container = service.spec.TaskTemplate.ContainerSpec
     mounts = container.Mounts if container is not None else ()
@@ -337,6 +343,7 @@ SERVICES: Table[Service] = Table(
         "endpoint": TableIndex(_endpoint_keys, ("spec", "previous_spec", "endpoint.Ports")),
         "mount": TableIndex(_mounted_volume_keys, ("spec",)),
         "backup": TableIndex(_backup_keys, ("spec", "is_removed")),
+        "standby": TableIndex(_standby_keys, ("spec", "is_removed")),
         "host": TableIndex(_host_keys, ("spec", "is_removed")),
         "https_host": TableIndex(_https_host_keys, ("spec", "is_removed")),
     },
@@ -445,6 +452,14 @@ VOLUME_BACKUPS: Table[VolumeBackup] = Table(
         "volume": TableIndex(lambda record: [record.volume], ("volume",)),
     },
 )
+STANDBY_COPIES: Table[StandbyCopy] = Table(
+    "standby_copy",
+    StandbyCopy,
+    {
+        "owner": _attribute_index("owner"),
+        "volume": TableIndex(lambda copy: [volume.name for volume in copy.volumes], ("volumes",)),
+    },
+)
 BACKUP_REPOSITORIES: Table[BackupRepository] = Table(
     "backup_repository", BackupRepository, {"owner": _attribute_index("owner")}
 )
@@ -513,5 +528,6 @@ TABLES: Mapping[str, Table[Any]] = {
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
         NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
         VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES, ALERT_QUEUES, REVOCATIONS,
+        STANDBY_COPIES,
     )
 }  # fmt: skip

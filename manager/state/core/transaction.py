@@ -40,6 +40,7 @@ from manager.state.core.tables import (
     SERVICES,
     SIGNING_KEYS,
     STACK_REVISIONS,
+    STANDBY_COPIES,
     SYNC_PROBLEMS,
     TASKS,
     USED_ID_TOKENS,
@@ -191,6 +192,7 @@ class Transaction:
     node_volumes = _EditableRowsAttribute(NODE_VOLUMES)
     volume_inventories = _EditableRowsAttribute(VOLUME_INVENTORIES)
     volume_operations = _EditableRowsAttribute(VOLUME_OPERATIONS)
+    standby_copies = _EditableRowsAttribute(STANDBY_COPIES)
     volume_backups = _EditableRowsAttribute(VOLUME_BACKUPS)
     backup_repositories = _EditableRowsAttribute(BACKUP_REPOSITORIES)
     alert_queues = _EditableRowsAttribute(ALERT_QUEUES)

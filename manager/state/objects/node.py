@@ -116,6 +116,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     `is_serving` is set while the node is down but other nodes can still reach its containers.
     `is_silent` is set while it is not down yet, but neither the leader nor its peers reach it.
     `offline_since_ns` is when the node last ceased to be ready; 0 if it is ready, or if unknown.
+    `stop_announced_ns` is when it announced a restart or a shutdown; 0 once it is back.
     `wireguard` is None while WireGuard is off, and for a manager without an engine.
     """
 
@@ -132,6 +133,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     host_networks: HostNetworks | None = None
     is_serving: bool = False
     offline_since_ns: int = 0
+    stop_announced_ns: int = 0
     wireguard: NodeWireGuard | None = None
     is_silent: bool = False
 

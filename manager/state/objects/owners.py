@@ -11,6 +11,7 @@ from manager.state.objects.node import NodeVolume
 from manager.state.objects.secret import Secret, SyncProblem
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
+from manager.state.objects.standby_copy import StandbyCopy
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.types.stacks import NAMESPACE_LABEL
 
@@ -28,7 +29,7 @@ def get_owner(item: object) -> str:
             return ""  # the stack's present scope must not see it
         case Claim() | NodeVolume() | LocalImage() | VolumeOperation():
             return item.owner
-        case VolumeBackup() | BackupRepository():
+        case VolumeBackup() | BackupRepository() | StandbyCopy():
             return item.owner
         case StackRevision() | SyncProblem():
             return item.stack

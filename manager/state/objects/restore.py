@@ -48,8 +48,24 @@ class Fallback(Struct, frozen=True, kw_only=True):
     points: dict[str, RestorePoint] = field(default_factory=dict)
 
 
+class StandbySource(Struct, frozen=True, kw_only=True):
+    """The nth volume of a standby copy, as the source of a restore.
+
+    name, time_ns:    the node's volume with the last complete pass, and that pass's start.
+    is_sealed:        no pass can change these any more.
+    left_file_count:  the files that only the old node has; None until that node has compared them.
+    """
+
+    copy_id: str
+    index: int
+    name: str
+    time_ns: int
+    is_sealed: bool = False
+    left_file_count: int | None = None
+
+
 class RestoredVolume(Struct, frozen=True, kw_only=True):
-    """A volume and the source of its data: a snapshot in a repository, or a kept copy.
+    """A volume and the source of its data: a snapshot, a kept copy or a standby copy.
 
     repository:   the name of the repository's secret.
     may_replace:  the target node may have a volume of this name, which it then keeps as a copy.
@@ -66,6 +82,7 @@ class RestoredVolume(Struct, frozen=True, kw_only=True):
     load: DumpLoad | None = None
     may_replace: bool = False
     is_staged: bool = False
+    standby: StandbySource | None = None
     node_id: str = ""
 
     @property
@@ -97,6 +114,7 @@ class Restore(Struct, frozen=True, kw_only=True):
     is_installing:   the target node may have installed some of the volumes.
     fallback:        set when the tasks stop; None if the old data is lost.
     skips_rollback:  the user wants the restored data even if the services fail on it.
+    is_takeover:     the leader has started it, and not a user.
     is_blocked:      the node has refused to install the old data of a rollback.
     """
 
@@ -109,4 +127,5 @@ class Restore(Struct, frozen=True, kw_only=True):
     fallback: Fallback | None = None
     skips_rollback: bool = False
     is_blocked: bool = False
+    is_takeover: bool = False
     group: GroupRestore | None = None

@@ -147,6 +147,11 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         return self.backup is not None and all(part.result for part in self.backups.values())
 
     @property
+    def takes_standby_copy(self) -> bool:
+        """Whether it restores a volume from its standby copy."""
+        return self.restore is not None and any(v.standby for v in self.restore.volumes)
+
+    @property
     def repositories(self) -> list[str]:
         """The secrets of the repositories that it uses."""
         volumes = self.restore.volumes if self.restore else []

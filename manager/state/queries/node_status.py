@@ -84,6 +84,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
         status=_with_disk_fault(status) if registration.has_disk_fault else status,
         data_path_address=registration.data_path_address or registration.address,
         is_serving=False,
+        stop_announced_ns=0,
         is_silent=False,
     )
 
@@ -218,6 +219,11 @@ def mark_paused(node: Node) -> Node:
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=PAUSED_MESSAGE)
     return replace(node, status=status)
+
+
+def mark_stop_announced(node: Node, now_ns: int) -> Node:
+    """Record when a node has first announced its restart or its shutdown."""
+    return _replace_if_changed(node, stop_announced_ns=node.stop_announced_ns or now_ns)
 
 
 def is_paused(node: Node) -> bool:

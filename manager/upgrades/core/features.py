@@ -27,12 +27,14 @@ from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, convert_new_syntax
 from skep.api.labels.http import uses_port_syntax
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, LabelScope
+from skep.api.labels.standby_copies import map_standby_labels
 from skep.api.labels.table.backups import BACKUPS
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollout_requests import ROLLOUT_COMPARE, STATUSES
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, ROLLOUTS
 from skep.api.labels.table.secrets import ROTATE
 from skep.api.labels.table.services import DEPENDS_ON, SCHEDULE, VOLUME_USE
+from skep.api.labels.table.standby_copies import STANDBY_COPIES, STANDBY_INTERVAL
 from skep.api.labels.table.vault import VAULT
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.labels.volume_use import map_volume_labels
@@ -177,6 +179,9 @@ FEATURES: Final = (
     HOTFIXES,
     Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=map_volume_labels),
     Feature(name=BACKUPS.name, schema=4, label=BACKUPS.prefix, is_used=map_mount_backup_labels),
+    Feature(
+        name=STANDBY_COPIES.name, schema=5, label=STANDBY_INTERVAL.name, is_used=map_standby_labels
+    ),
 )
 
 

@@ -325,7 +325,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "SnapshotSelection": classify("Stack Volume Scope Repository IDs"),
         "SnapshotStatus": classify("ID Time Volume Stack Scope Repository Cluster SetVolumes"),
         "SnapshotList": classify(Failures=MESSAGE),
-        "PlannedVolume": classify("Name Copy LoadedBy Node Replaces"),
+        "PlannedVolume": classify("Name StandbyTime Copy LoadedBy Node Replaces"),
         "RestorePlan": classify("Stack Node Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),
         "RecoveryPlan": classify("Nodes Undecided", Warnings=MESSAGE, Problems=MESSAGE),
     },
@@ -462,6 +462,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.volume_listing": {
         "ListedCopy": classify("Name Node NodeID KeptAt"),
+        "ListedStandby": classify("Node Time Problem"),
         "ListedVolume": classify("Name Stack Home Nodes Services LastBackup BackupProblem LastProven"),
         "RemovedData": classify("ID Name Node NodeID CreatedAt"),
         "VolumeRemoval": classify("Volume Stack Home"),

@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from skep.api.labels.standby_copies import get_standby_labels
 from skep.api.labels.table.backups import (
     BACKUP_AFTER,
     BACKUP_BEFORE,
@@ -61,7 +62,7 @@ def list_repository_names(spec: ServiceSpec) -> list[str]:
 
 
 def strip_backup_labels(template: TaskSpec) -> TaskSpec:
-    """Return a task template without the backup labels of its mounts, for comparisons.
+    """Return a task template without the backup and standby labels of its mounts, for comparisons.
 
     Only managers read these labels, so a change need not replace tasks.
     """
@@ -73,9 +74,10 @@ def strip_backup_labels(template: TaskSpec) -> TaskSpec:
 
 
 def _strip_mount(mount: Mount) -> Mount:
-    options, backup_labels = mount.VolumeOptions, get_mount_backup_labels(mount)
+    options = mount.VolumeOptions
+    omitted = get_mount_backup_labels(mount) | get_standby_labels(mount)
     if not options:
         return mount
-    labels = {key: text for key, text in (options.Labels or {}).items() if key not in backup_labels}
+    labels = {key: text for key, text in (options.Labels or {}).items() if key not in omitted}
     options = replace(options, Labels=labels or UNSET)
     return replace(mount, VolumeOptions=UNSET if options == VolumeOptions() else options)

@@ -24,6 +24,7 @@ from skep.api.labels.table import (
     rollouts,
     secrets,
     services,
+    standby_copies,
     vault,
     wireguard,
 )
@@ -42,6 +43,7 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
         services,
         databases,
         backups,
+        standby_copies,
         replication,
         networks,
         wireguard,

@@ -107,6 +107,7 @@ class PlannedVolume(Struct, frozen=True, kw_only=True):
 
     LoadedBy:  the service whose one-off task loads the dump.
     Replaces:  the names of the nodes whose volume of this name becomes a kept copy.
+    StandbyTime, StandbyAgeSeconds:  set if `Copy` is a standby copy.
     Node:      in a replication group, the member's node. Without a source, the volume is emptied.
     """
 
@@ -116,6 +117,8 @@ class PlannedVolume(Struct, frozen=True, kw_only=True):
     LoadedBy: str = ""
     Node: str = ""
     Replaces: list[str] = field(default_factory=list)
+    StandbyTime: str = ""
+    StandbyAgeSeconds: int = 0
 
 
 class RestorePlan(Struct, frozen=True, kw_only=True):

@@ -32,6 +32,18 @@ class ListedCopy(Struct, frozen=True, kw_only=True):
     KeptAt: str = ""
 
 
+class ListedStandby(Struct, frozen=True, kw_only=True):
+    """The standby copy of a volume. All fields are empty if no label asks for one.
+
+    Time:     the copy has all that was written before this time; "" until it is complete.
+    Problem:  the reason of its finding in `skep status`, such as `standby-late`.
+    """
+
+    Node: str = ""
+    Time: str = ""
+    Problem: str = ""
+
+
 class ListedVolume(Struct, frozen=True, kw_only=True):
     """A named volume of the cluster. Nodes are given by name.
 
@@ -55,6 +67,7 @@ class ListedVolume(Struct, frozen=True, kw_only=True):
     BackupProblem: str = ""
     LastProven: str = ""
     IsFilesOnly: bool = False
+    Standby: ListedStandby = field(default_factory=ListedStandby)
 
 
 class VolumeListing(Struct, frozen=True, kw_only=True):

@@ -72,13 +72,15 @@ class FlushTask(Struct, frozen=True, kw_only=True, tag=True):
 class OfferVolumes(Struct, frozen=True, kw_only=True, tag=True):
     """Let one peer read volumes. Result: `VolumeOffer`.
 
-    IsFinal:  fail if a container runs with one of the volumes.
+    IsFinal:     fail if a container runs with one of the volumes.
+    StaysInUse:  no stop will follow, so containers that are not tasks may have the volumes.
     """
 
     OperationID: str
     Volumes: list[str]
     PeerNodeID: str
     IsFinal: bool = False
+    StaysInUse: bool = False
 
 
 class VolumeOffer(Struct, frozen=True, kw_only=True):
@@ -108,6 +110,88 @@ class CopyResult(Struct, frozen=True, kw_only=True):
 
     TotalBytes: int
     CopiedBytes: int
+
+
+# Standby copies. A copy's id is the `OperationID` of its steps, and `DiscardStaging` deletes it.
+
+STANDBY_PREFIX: Final = "skep-standby-"
+
+
+def build_standby_name(copy_id: str, side: int, index: int) -> str:
+    """Return the name of the nth volume on one of the two sides of a standby copy."""
+    return f"{STANDBY_PREFIX}{copy_id}-{index}{'ab'[side]}"
+
+
+class StandbyPass(Struct, frozen=True, kw_only=True):
+    """A complete pass of a standby copy. `Time` is its start; "" if there is no such pass."""
+
+    Number: int = 0
+    Time: str = ""
+
+    @property
+    def side(self) -> int:
+        """The side that has its data."""
+        return self.Number % 2
+
+
+class StageDump(Struct, frozen=True, kw_only=True, tag=True):
+    """Write a dump as `DUMP_FILE` into the nth staging volume. Result: `StepDone`."""
+
+    OperationID: str
+    Index: int
+    Owner: str
+    ContainerID: str
+    Dump: str
+    Before: str = ""
+    After: str = ""
+
+
+class UpdateStandbyCopy(Struct, frozen=True, kw_only=True, tag=True):
+    """Run a live pass, and leave the data of the last complete one alone. Result: `StepDone`."""
+
+    OperationID: str
+    Source: CopyVolumes
+    Time: str
+
+
+class ReadStandbyCopy(Struct, frozen=True, kw_only=True, tag=True):
+    """Find the last pass for which these volumes of a copy are complete. Result: `StandbyPass`.
+
+    OperationID:  if set, first end a pass in progress, and refuse late ones.
+    """
+
+    OperationID: str = ""
+    CopyID: str
+    Indexes: list[int]
+
+
+class SeedMove(Struct, frozen=True, kw_only=True, tag=True):
+    """Make the older side of a copy's nth volume a move's staging volume. Result: `StepDone`."""
+
+    OperationID: str
+    VolumeCount: int
+    Index: int
+    MoveID: str
+    MoveIndex: int
+
+
+class FindLeftFiles(Struct, frozen=True, kw_only=True, tag=True):
+    """Find the files of a kept copy that the offered volume lacks. Result: `LeftFiles`.
+
+    Since:  the time of the standby copy from which that volume has grown.
+    """
+
+    OperationID: str
+    Source: CopyVolumes
+    KeptName: str
+    Since: str
+
+
+class LeftFiles(Struct, frozen=True, kw_only=True):
+    """The number of files that only a kept copy has, or has newer, and the first paths."""
+
+    Count: int
+    Paths: list[str]
 
 
 # Switching volumes
@@ -436,6 +520,11 @@ VolumeStep: TypeAlias = (
     FlushTask
     | OfferVolumes
     | CopyVolumes
+    | StageDump
+    | UpdateStandbyCopy
+    | ReadStandbyCopy
+    | SeedMove
+    | FindLeftFiles
     | CheckInstall
     | InstallVolume
     | RetireVolume

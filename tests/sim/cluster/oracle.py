@@ -24,6 +24,7 @@ class Rule(StrEnum):
     DATA_STAYS = "a database starts only with all its data"
     ONE_MOMENT = "a database starts only on volumes from one moment"
     CHOSEN_DATA = "no recovery returns to other data than the operator has last chosen"
+    UPLOADS_STAY = "a takeover has all copied uploads, and the others are kept and reported"
     DATABASE_STAYS = "only a drain of its node stops a database"
     RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
     ONE_MIGRATION = "one migration runs at a time"

@@ -26,6 +26,7 @@ class Files:
     staging_for: str = ""
     is_outdated: bool = False
     labels: dict[str, str] = field(default_factory=dict)
+    receipt: steps.StandbyPass | None = None
 
 
 class Steps:
@@ -45,6 +46,10 @@ class Steps:
             steps.FlushTask: self._flush,
             steps.OfferVolumes: self._offer,
             steps.CopyVolumes: self._copy,
+            steps.UpdateStandbyCopy: self._update_standby_copy,
+            steps.ReadStandbyCopy: self._read_standby_copy,
+            steps.SeedMove: self._seed_move,
+            steps.FindLeftFiles: self._find_left_files,
             steps.CheckInstall: self._check_install,
             steps.InstallVolume: self._install,
             steps.RetireVolume: self._retire,
@@ -82,15 +87,55 @@ class Steps:
         return steps.VolumeOffer(Volumes=volumes, Port=1, Fingerprint=b"", Ticket=ticket)
 
     async def _copy(self, step):
-        peer = self._cluster.agents[step.Offer.Ticket.decode()]
         for index, volume in enumerate(step.Offer.Volumes):
-            staging = self._stage(step.OperationID, index, volume.Owner)
-            if peer.steps._offers.get(step.OperationID) != self._agent.node_id:
-                raise Unavailable("the offer is gone")
-            await self._transfer(staging, [*peer.steps._get(volume.Name).writes])
-            if peer.is_cut_off or self._agent.is_cut_off:
-                raise Unavailable("the connection to the peer was lost")
+            await self._fill(self._stage(step.OperationID, index, volume.Owner), step, volume.Name)
         return steps.CopyResult(TotalBytes=1, CopiedBytes=1)
+
+    async def _fill(self, staging, step, name):
+        peer = self._cluster.agents[step.Offer.Ticket.decode()]
+        if peer.steps._offers.get(step.OperationID) != self._agent.node_id:
+            raise Unavailable("the offer is gone")
+        await self._transfer(staging, [*peer.steps._get(name).writes])
+        if peer.is_cut_off or self._agent.is_cut_off:
+            raise Unavailable("the connection to the peer was lost")
+
+    async def _update_standby_copy(self, step):
+        copy_id, volumes = step.OperationID, step.Source.Offer.Volumes
+        last = self._find_last_pass(copy_id, range(len(volumes)))
+        receipt, side = steps.StandbyPass(Number=last.Number + 1, Time=step.Time), []
+        for index, volume in enumerate(volumes):
+            name = steps.build_standby_name(copy_id, receipt.side, index)
+            side.append(self._files.setdefault(name, Files(volume.Owner, staging_for=copy_id)))
+            side[-1].receipt = None
+        for files, volume in zip(side, volumes, strict=True):
+            await self._fill(files, step.Source, volume.Name)
+        for files in side:
+            files.receipt = receipt
+        return StepDone()
+
+    async def _read_standby_copy(self, step):
+        return self._find_last_pass(step.CopyID, step.Indexes)
+
+    def _find_last_pass(self, copy_id, indexes):
+        passes = [steps.StandbyPass()]
+        for side in (0, 1):
+            names = (steps.build_standby_name(copy_id, side, index) for index in indexes)
+            receipts = {self._files.get(name, Files()).receipt for name in names}
+            passes += filter(None, receipts) if len(receipts) == 1 else ()
+        return max(passes, key=lambda receipt: receipt.Number)
+
+    async def _seed_move(self, step):
+        side = 1 - self._find_last_pass(step.OperationID, range(step.VolumeCount)).side
+        name = steps.build_standby_name(step.OperationID, side, step.Index)
+        if files := self._files.pop(name, None):
+            files.staging_for = step.MoveID
+            self._files.setdefault(build_staging_name(step.MoveID, step.MoveIndex), files)
+        return StepDone()
+
+    async def _find_left_files(self, step):
+        await self._fill(present := Files(), step.Source, step.Source.Offer.Volumes[0].Name)
+        left = sorted({*self._get(step.KeptName).writes} - {*present.writes})
+        return steps.LeftFiles(Count=len(left), Paths=[f"/{number}" for number in left])
 
     async def _transfer(self, staging, writes):
         """Fill a staging volume, which is incomplete meanwhile."""

@@ -46,6 +46,11 @@ class Entry(NamedTuple):
         return hash((self.path, self.kind, self.mode, self.uid, self.gid, self.mtime_s, size_bytes))
 
     @property
+    def version(self) -> int:
+        """A number that is equal for a file and its copy, until either is written to."""
+        return hash((self.kind, self.size_bytes, self.identity.split()[1]))
+
+    @property
     def is_sparse(self) -> bool:
         """Whether the file has holes."""
         return self.kind == b"f" and has_holes(self.size_bytes, self.disk_bytes)
@@ -112,6 +117,29 @@ def collect_settled_stamps(entries: Iterable[Entry], settled_before_s: int) -> s
 def select_stale(entries: Iterable[Entry], copied_stamps: set[int]) -> Iterator[Entry]:
     """Yield the entries, other than directories, whose copies may be outdated."""
     return (entry for entry in entries if entry.kind != b"d" and entry.stamp not in copied_stamps)
+
+
+def has_changes(entries: Iterable[Entry], copied_stamps: set[int]) -> bool:
+    """Return whether a copy may be outdated. A deletion shows as a change of its directory."""
+    return any(entry.stamp not in copied_stamps for entry in entries)
+
+
+def count_left_files(
+    old: Iterable[Entry], present: Iterable[Entry], since_s: int, max_paths: int
+) -> tuple[int, list[bytes]]:
+    """Count the files that only the old data has, or has with another change; list the first.
+
+    since_s:  when the present data was copied. A file may have changed on both sides since.
+    """
+    versions = {hash(entry.path): (entry.version, entry.mtime_s) for entry in present}
+    count, paths = 0, list[bytes]()
+    for entry in old:
+        version, mtime_s = versions.get(hash(entry.path), (None, entry.mtime_s))
+        may_be_newer = entry.mtime_s >= mtime_s or entry.ctime_s >= since_s
+        if entry.kind in (b"f", b"l") and entry.version != version and may_be_newer:
+            count += 1
+            paths += [entry.path] if count <= max_paths else []
+    return count, sorted(paths)
 
 
 def find_changed(before: Iterable[Entry], after: Iterable[Entry]) -> bytes | None:

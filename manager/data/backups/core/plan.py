@@ -103,10 +103,15 @@ def find_command_container(state: State, operation: VolumeOperation, volume: str
     Errors:  Unavailable while the service should run, but has no healthy task at the volume.
     """
     name, slot = operation.backups[volume].service_name, operation.backups[volume].slot
+    return find_service_container(state, name, slot, operation.source_node_id)
+
+
+def find_service_container(state: State, name: str, slot: int, node_id: str) -> str:
+    """As `find_command_container`, for a service's slot on a node. Slot 0 stands for any."""
     service = state.services.find(name=name)
     tasks = [] if service is None else state.tasks.by(service=service.id)
     tasks = [task for task in tasks if slot in (0, task.slot)]
-    healthy = [t for t in tasks if is_target(t) and t.node_id == operation.source_node_id]
+    healthy = [t for t in tasks if is_target(t) and t.node_id == node_id]
     if healthy:
         return get_container_id(min(healthy, key=lambda task: (task.running_ns, task.id)))
     replicated = None if service is None else service.spec.Mode.Replicated
@@ -115,5 +120,5 @@ def find_command_container(state: State, operation: VolumeOperation, volume: str
         return ""
     raise Unavailable(
         f"the backup's commands need a healthy task of {name} on "
-        f"{get_node_name(state, operation.source_node_id)}: see `docker service ps {name}`"
+        f"{get_node_name(state, node_id)}: see `docker service ps {name}`"
     )

@@ -28,6 +28,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.state.core.transaction import Transaction
+from manager.state.objects.node import node_volume_id
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name, is_up
@@ -163,10 +164,20 @@ def end_operation(
     """Complete or fail an operation, and forget the oldest ended ones."""
     remove_pull_tasks(tx, operation)
     ended = [o for o in tx.volume_operations if not (o.is_active or o.cleanups)]
+    ended = [other for other in ended if not _reports_left_files(tx, other)]
     for old in sorted(ended, key=lambda other: -other.sequence)[_HISTORY_LENGTH:]:
         if tx.now_ns - old.meta.updated_ns > _MIN_HISTORY_NS:  # a client may still wait for it
             tx.volume_operations.remove(old.id)
     return replace(operation, phase=phase, message=message)
+
+
+def _reports_left_files(state: State, operation: VolumeOperation) -> bool:
+    """Return whether a restore from a standby copy still has old data for `skep status` to name."""
+    node_id = operation.source_node_id
+    return operation.takes_standby_copy and any(
+        node_volume_id(node_id, build_kept_name(operation, name, node_id)) in state.node_volumes
+        for name in operation.volumes
+    )
 
 
 def is_installing(operation: VolumeOperation) -> bool:

@@ -43,16 +43,16 @@ from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
 from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.volume_steps import STAGING_PREFIX, STANDBY_PREFIX
 from skep.process.times import from_api_time
 
 _NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")
 _ID_PREFIX: Final = re.compile(r"[a-z0-9]{0,64}")
-_STAGING_PREFIX: Final = "skep-staging-"
 
 
 def check_volume_name(name: str) -> None:
     """Refuse a name that no restored volume can have. Errors: InvalidArgument."""
-    if not _NAME.fullmatch(name) or name.startswith(_STAGING_PREFIX):
+    if not _NAME.fullmatch(name) or name.startswith((STAGING_PREFIX, STANDBY_PREFIX)):
         raise InvalidArgument(
             f"{name[:64]!r} is not a volume's name: use 2 to 255 letters, digits and the signs _.-"
         )

@@ -21,6 +21,13 @@ from manager.data.restores.core.snapshots import (
     StoredSnapshot,
     choose_snapshot,
 )
+from manager.data.restores.core.standby import (
+    StandbyOffer,
+    define_from_standby,
+    describe_loss,
+    format_copy_time,
+    get_volume_owner,
+)
 from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
@@ -31,6 +38,7 @@ from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import has_volume_access, may_use_volume
 from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
+from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
@@ -54,6 +62,7 @@ class GroupRequest(Struct, frozen=True, kw_only=True):
     snapshots:   the snapshots of each volume, or the reason why they could not be listed.
     use_copies:  as `RecoveryRequest.UseCopies`.
     arrivals:    the replicas that earlier groups bring, by the node's id.
+    is_takeover:  no user can choose, so only the standby copies count.
     """
 
     operation_id: str
@@ -66,6 +75,8 @@ class GroupRequest(Struct, frozen=True, kw_only=True):
     use_copies: bool | None
     is_forced: bool
     arrivals: Mapping[str, Sequence[VolumeConsumer]]
+    standby_offers: Mapping[str, StandbyOffer] = field(default_factory=dict)
+    is_takeover: bool = False
 
 
 def list_node_data(
@@ -155,6 +166,7 @@ def plan_group(tx: Transaction, request: GroupRequest) -> tuple[RestorePlan, str
         given_up=given_up,
         recovered_node=request.node_name,
         is_source_lost=not request.is_forced,
+        is_takeover=request.is_takeover,
     )
     started = start_restore(tx, request.operation_id, restore, group, node)
     return replace(started, Warnings=[*plan.Warnings, *started.Warnings]), node.id
@@ -184,42 +196,82 @@ def _choose_volumes(
         if source in request.without:
             effect = ", and starts empty" if _is_needed(group, source) else ""
             plan.Warnings.append(f"{describe_data(source)} is given up{effect}")
-            continue
-        snapshots = request.snapshots.get(source, ())
-        if isinstance(snapshots, str):
-            plan.Problems.append(f"the backups of {source} cannot be listed: {snapshots}")
-            continue
-        owner = next((c.owner for c in group.claims if source in c.sources), request.owner)
-        stored, warnings, lack = None, list[str](), ""
-        try:
-            choice = choose_backup(state, request, source, owner, snapshots)
-            stored, warnings = choice.stored, choice.warnings
-        except NoSuchSnapshot as error:
-            lack = error.message if snapshots else f"{describe_data(source)} has no backup"
-        newer = _list_newer_copies(state, request, source, owner, stored)
-        copy = next((copy for copy in newer if is_up(state.nodes.get(copy.node_id))), None)
-        if newer and newer[0] != copy:
-            plan.Warnings.append(f"{_describe_copy(state, newer[0])}, but that node is down")
-        if copy and request.use_copies:
-            volume = define_volume(state, source, owner, group, None)
-            volumes.append(replace(volume, copy=copy.name, may_replace=True))
-            copies.append(copy)
-            plan.Warnings.append(f"{source} gets its data as it was at {_format_time(copy)}")
-        elif copy:
-            backup = RestoredVolume(name=source, snapshot=stored.snapshot if stored else None)
-            messages = plan.Problems if stored or _is_needed(group, source) else plan.Warnings
-            messages.append(_offer_copy(state, request, copy, backup))
-        elif stored:
-            volume = define_volume(state, source, owner, group, stored)
-            volumes.append(replace(volume, may_replace=True))
-            plan.Warnings.extend(warnings)
-        elif _is_needed(group, source):
-            plan.Problems.append(f"{lack}; `--without {source}` gives it up")
-        else:
-            plan.Warnings.append(f"{lack}; no service mounts it any more")
+        elif choice := _choose_source(state, request, source, plan):
+            volumes.append(replace(choice[0], may_replace=True))
+            copies += [choice[1]] if choice[1] else []
     _check_moments(state, group, volumes, plan)
     _check_doubts(state, request, volumes, plan)
     return volumes, copies, plan
+
+
+def _choose_source(
+    state: State, request: GroupRequest, source: str, plan: RestorePlan
+) -> tuple[RestoredVolume, MovedCopy | None] | None:
+    """Return a volume with its newest data, and the copy that has it. Add messages to `plan`."""
+    group, snapshots = request.group, request.snapshots.get(source, ())
+    if isinstance(snapshots, str):
+        problem, snapshots = f"the backups of {source} cannot be listed: {snapshots}", ()
+        has_standby = source in request.standby_offers
+        if not (has_standby and request.use_copies):
+            plan.Problems.append(problem + "; `--from-copies` takes its standby copy" * has_standby)
+            return None
+        plan.Warnings.append(problem)
+    owner = get_volume_owner(group, source, request.owner)
+    stored, warnings, lack = None, list[str](), ""
+    try:
+        choice = choose_backup(state, request, source, owner, snapshots)
+        stored, warnings = choice.stored, choice.warnings
+    except NoSuchSnapshot as error:
+        lack = error.message if snapshots else f"{describe_data(source)} has no backup"
+    backup = RestoredVolume(name=source, snapshot=stored.snapshot if stored else None)
+    standby = _choose_standby(state, request, backup, plan)
+    newer = [] if request.is_takeover else _list_newer_copies(state, request, source, owner, stored)
+    newer = [copy for copy in newer if standby is None or copy.time_ns > standby.source.time_ns]
+    copy = next((copy for copy in newer if is_up(state.nodes.get(copy.node_id))), None)
+    if newer and newer[0] != copy:
+        plan.Warnings.append(f"{_describe_copy(state, newer[0])}, but that node is down")
+    if copy and request.use_copies:
+        plan.Warnings.append(f"{source} gets its data as it was at {_format_time(copy)}")
+        return replace(define_volume(state, source, owner, group, None), copy=copy.name), copy
+    if copy:
+        messages = plan.Problems if stored or _is_needed(group, source) else plan.Warnings
+        messages.append(_offer_copy(state, request, copy, backup))
+    elif standby:
+        plan.Warnings.append(describe_loss(source, standby.source, request.node_name))
+        place = MovedCopy(f"the standby copy of {source}", standby.node_id, standby.source.time_ns)
+        return define_from_standby(state, group, source, owner, standby), place
+    elif stored:
+        plan.Warnings.extend(warnings)
+        return define_volume(state, source, owner, group, stored), None
+    elif _is_needed(group, source):
+        plan.Problems.append(f"{lack}; `--without {source}` gives it up")
+    else:
+        plan.Warnings.append(f"{lack}; no service mounts it any more")
+    return None
+
+
+def _choose_standby(
+    state: State, request: GroupRequest, backup: RestoredVolume, plan: RestorePlan
+) -> StandbyOffer | None:
+    """Return a volume's standby copy, if it is within reach and newer than the backup."""
+    name, offer = backup.name, request.standby_offers.get(backup.name)
+    if offer is None:
+        return None
+    subject = f"the standby copy of {name}, of {format_copy_time(offer.source.time_ns)},"
+    if backup.snapshot and from_api_time(backup.snapshot.Time) > offer.source.time_ns:
+        if not explain_refusal(state, [backup]):
+            return None
+        if not request.use_copies:
+            plan.Warnings.append(f"{subject} is older than its backup: `--from-copies` takes it")
+            return None
+    if offer.is_available:
+        return offer
+    absence = f"{subject} is on {get_node_name(state, offer.node_id)}, which does not answer"
+    if are_backups_paused(state):  # the cluster was restored, and has lost all its nodes
+        plan.Warnings.append(absence)
+    else:
+        plan.Problems.append(f"{absence}: bring that node back, or use --from-backups")
+    return None
 
 
 def _offer_copy(
@@ -300,6 +352,8 @@ def _check_moments(
 
 
 def _get_moment(volume: RestoredVolume) -> str:
+    if volume.standby is not None:
+        return volume.standby.copy_id
     snapshot = volume.snapshot
     return (snapshot.SetID or snapshot.Time) if snapshot else get_operation_prefix(volume.copy)
 

@@ -23,7 +23,7 @@ from manager.state.queries.secret_versions import get_current_since_ns, get_orig
 from skep.api.errors import Conflict
 from skep.api.types.restores import PlannedVolume, RestorePlan
 from skep.api.types.volume_operations import VolumeOperationKind
-from skep.process.times import from_api_time
+from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 
 def start_restore(
@@ -80,10 +80,13 @@ def _describe_volume(
 ) -> PlannedVolume:
     stored = volume.snapshot and StoredSnapshot(volume.snapshot, volume.repository)
     loader = volume.load and state.services.get(volume.load.service_id)
+    standby = volume.standby
     return PlannedVolume(
         Name=volume.name,
         Snapshot=render_snapshot(stored, now_ns) if stored else None,
-        Copy=volume.copy,
+        Copy=standby.name if standby else volume.copy,
+        StandbyTime=to_api_time(standby.time_ns) if standby else "",
+        StandbyAgeSeconds=max(now_ns - standby.time_ns, 0) // SECOND_NS if standby else 0,
         Node=volume.node_id and get_node_name(state, volume.node_id),
         LoadedBy=loader.spec.Name if loader else "",
         Replaces=[

@@ -172,20 +172,27 @@ def _list_volume_mounts(slots: Sequence[VolumeConsumer], name: str) -> list[Moun
     ]
 
 
+def find_own_load(state: State, name: str, owner: str) -> DumpLoad | None:
+    """Return the load command of a volume's service, if it has one. Errors: Conflict."""
+    settings = find_backup_settings(state, name, owner)
+    service = state.services.find(name=settings.service_name) if settings.load else None
+    is_own = find_stack_scope(state, get_owner(service)) is find_stack_scope(state, owner)
+    if service is None or not is_own:
+        return None
+    return DumpLoad(
+        service_id=service.id,
+        slot=settings.slot or 1,
+        target=_require_target(settings),
+        command=settings.load,
+    )
+
+
 def _find_load(state: State, volume: RestoredVolume, stored: StoredSnapshot) -> DumpLoad:
     """Return the load command of the volume's own service, or else of the snapshot's service."""
     snapshot = stored.snapshot
     for name, owner in ((volume.name, volume.owner), (snapshot.Volume, snapshot.Owner)):
-        settings = find_backup_settings(state, name, owner)
-        service = state.services.find(name=settings.service_name) if settings.load else None
-        is_own = find_stack_scope(state, get_owner(service)) is find_stack_scope(state, owner)
-        if service is not None and is_own:
-            return DumpLoad(
-                service_id=service.id,
-                slot=settings.slot or 1,
-                target=_require_target(settings),
-                command=settings.load,
-            )
+        if load := find_own_load(state, name, owner):
+            return load
     raise Conflict(
         f"the snapshot {stored.short_id} of {snapshot.Volume} is a dump, and no service that "
         f"mounts {volume.name} has the label {BACKUP_LOAD.name}: "

@@ -1,7 +1,7 @@
 """Choose the webhooks that hear of a problem.
 
 A service with its own labels `skep.notify…` takes its problems, and those of its stack and of the
-volumes that it backs up, away from the swarm's webhook.
+volumes that it backs up or copies, away from the swarm's webhook.
 """
 
 from __future__ import annotations
@@ -13,9 +13,11 @@ from typing import Final
 
 from msgspec import Struct
 
+from manager.data.core.standby_plans import iter_labelled_slots
 from manager.rollouts.notifications.core.labels import find_webhook_labels, has_webhook_labels
 from manager.services.core.backup_mounts import iter_labelled_mounts
 from manager.services.core.backup_settings import group_by_volume, select_own_mounts
+from manager.services.core.standby_admission import iter_standby_labels
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -69,6 +71,10 @@ class WebhookRouter:
             self._ids["stack", stack].add(webhook.id)
 
     def _add_volumes(self, view: View) -> None:
+        for slot in iter_labelled_slots(view):
+            if (own_ids := self._ids.get(("service", slot.name))) is not None:
+                for name, _ in iter_standby_labels(slot):
+                    self._ids["volume", f"{slot.stack}/{name}"] |= own_ids
         for volume, mounts in group_by_volume(view, iter_labelled_mounts(view)).items():
             for mount in select_own_mounts(view, volume, mounts):
                 if ("service", mount.spec.Name) in self._ids:

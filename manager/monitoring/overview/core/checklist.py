@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from manager.access.admission.core import violations
 from manager.access.core.findings import check_access, check_audit_log, check_socket
 from manager.access.oidc.core.providers import check_providers
+from manager.data.standby.core.findings import check_standby_copies
 from manager.data.status.core.findings import check_data
 from manager.gateway.core.maintenance import check_maintenance
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
@@ -122,6 +123,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "volumes", partial(check_writers, view)
     yield "volumes", partial(check_first_starts, view)
     yield "volumes", partial(check_split_stacks, view)
+    yield "volumes", partial(check_standby_copies, view, now_ns)
     yield "backups", partial(check_data, view, now_ns)
     yield from observed.secret_checks(view, now_ns)
     may_read_messages = observed.has_cluster_wide_access

@@ -67,7 +67,7 @@ _CRON: Final = or_off(
     text("minute, hour, day, month and weekday, such as 0 3 * * *", kind="cron"), ""
 )
 _DATA_SCOPES: Final = (LabelScope.SERVICE, LabelScope.VOLUME)
-_IN_MOUNT: Final = Prerequisite(
+IN_MOUNT: Final = Prerequisite(
     "a service that mounts the volume with this label (volume-label in --mount, or a volume of a "
     "stack file)",
     lambda _: False,  # only `docker volume create` evaluates this
@@ -86,7 +86,7 @@ def _define_command(
         since=since,
         scopes=_DATA_SCOPES,
         access=Access.EXEC,
-        needs=(*needs, _IN_MOUNT),
+        needs=(*needs, IN_MOUNT),
         max_length=MAX_COMMAND_LENGTH,
         is_raw=True,
         is_sensitive=True,
@@ -103,7 +103,7 @@ BACKUP_SCHEDULE: Final = Label(
     scopes=_DATA_SCOPES,
     access=Access.USER,
     default="off",
-    needs=(Prerequisite("a repository"), _IN_MOUNT),
+    needs=(Prerequisite("a repository"), IN_MOUNT),
     help="Backs the volume up at the times of a cron expression. On a service, the backup labels "
     "apply to all volumes that it writes to.",
 )
@@ -115,7 +115,7 @@ BACKUP_REPOSITORY: Final = Label(
     scopes=(*_DATA_SCOPES, LabelScope.SWARM),
     access=Access.REQUESTS,
     default_note="the swarm's",
-    needs=(_IN_MOUNT,),
+    needs=(IN_MOUNT,),
     may_be_empty=True,
     help="The secret with the address and the credentials of a restic repository.",
 )
@@ -134,7 +134,7 @@ BACKUP_KEEP: Final = Label(
     access=Access.USER,
     default="within=2d,daily=7,weekly=4,monthly=6",
     default_note="the swarm's, if it has one",
-    needs=(_IN_MOUNT,),
+    needs=(IN_MOUNT,),
     max_length=200,
     may_be_empty=True,
     help="The snapshots to keep. Skep deletes the others.",
@@ -148,7 +148,7 @@ BACKUP_TIMEZONE: Final = Label(
     access=Access.USER,
     default="UTC",
     default_note="the swarm's, if it has one",
-    needs=(_IN_MOUNT,),
+    needs=(IN_MOUNT,),
     may_be_empty=True,
     help="The time zone of backup schedules, and of the days that the retention counts.",
 )
@@ -176,7 +176,7 @@ BACKUP_STOP: Final = Label(
     scopes=_DATA_SCOPES,
     access=Access.USER,
     default="false",
-    needs=(Prerequisite("a volume with a home, and no dump or hook"), _IN_MOUNT),
+    needs=(Prerequisite("a volume with a home, and no dump or hook"), IN_MOUNT),
     help="Stops the volume's tasks while the last changes are backed up.",
 )
 BACKUP_ON_DEPLOY: Final = Label(
@@ -187,7 +187,7 @@ BACKUP_ON_DEPLOY: Final = Label(
     scopes=_DATA_SCOPES,
     access=Access.USER,
     default="false",
-    needs=(Prerequisite("a repository, and `skep stack deploy`"), _IN_MOUNT),
+    needs=(Prerequisite("a repository, and `skep stack deploy`"), IN_MOUNT),
     help="Backs the volume up before a deploy runs a job or changes a service.",
 )
 BACKUP_TRIAL: Final = Label(
@@ -199,7 +199,7 @@ BACKUP_TRIAL: Final = Label(
     access=Access.USER,
     default="30 5 * * 0",
     default_note="the swarm's, if it has one; off below the compatibility level 0.5.0",
-    needs=(_IN_MOUNT,),
+    needs=(IN_MOUNT,),
     may_be_empty=True,
     help="When to prove the last backup by a trial restore. The first backup is tried at once.",
 )
@@ -213,7 +213,7 @@ BACKUP_TRIAL_START: Final = Label(
     default="true",
     default_note="false for a service that needs other services, other data or the host, unless it "
     "is a database",
-    needs=(_IN_MOUNT,),
+    needs=(IN_MOUNT,),
     help="Starts the service in a trial restore, without a network.",
 )
 BACKUP_QUERY: Final = _define_command(

@@ -52,10 +52,16 @@ def _list(args: argparse.Namespace) -> None:
     api = connect(args)
     listing = api.get("/cluster/volumes", VolumeListing, query=query, timeout_s=_LIST_TIMEOUT_S)
     args.format = "json" if args.json else args.format
+    columns = {}
     if any(v.LastProven for v in listing.Items) or not is_change_disabled(api, TRIAL_RESTORES):
-        print_listing(args, listing.Items, (*_HEADINGS, "PROVEN"), _format_row_with_proof)
-    else:
-        print_listing(args, listing.Items, _HEADINGS, _format_row)
+        columns["PROVEN"] = _format_proof
+    if any(v.Standby.Node or v.Standby.Problem for v in listing.Items):
+        columns["STANDBY"] = _format_standby
+
+    def format_row(volume: ListedVolume) -> tuple[str, ...]:
+        return *_format_row(volume), *(format_cell(volume) for format_cell in columns.values())
+
+    print_listing(args, listing.Items, (*_HEADINGS, *columns), format_row)
     if listing.Failures:
         reasons = describe_failures(listing.Failures)
         print_warning(f"the list has no sizes, and only the last known volumes, of {reasons}")
@@ -80,9 +86,16 @@ def _format_row(volume: ListedVolume) -> tuple[str, ...]:
     )
 
 
-def _format_row_with_proof(volume: ListedVolume) -> tuple[str, ...]:
+def _format_proof(volume: ListedVolume) -> str:
     proven = format_age(volume.LastProven, time.time_ns()) if volume.LastProven else "never"
-    return *_format_row(volume), proven + " (files only)" * volume.IsFilesOnly
+    return proven + " (files only)" * volume.IsFilesOnly
+
+
+def _format_standby(volume: ListedVolume) -> str:
+    standby = volume.Standby
+    age = format_age(standby.Time, time.time_ns()) if standby.Time else "incomplete"
+    text = f"{standby.Node}, {age}" if standby.Node else "none"
+    return f"{text} ({standby.Problem.removeprefix('standby-')})" if standby.Problem else text
 
 
 def _format_copy(copy: ListedCopy) -> str:
@@ -177,7 +190,8 @@ def _format_outcome(pruned: PrunedCopy) -> tuple[str, ...]:
 LS = Command(
     description="List the named volumes of all nodes: their size, the services that mount them, "
     "their home node, the copies that are left elsewhere, the last good backup, and when a "
-    "trial restore has last proven one.\n\n"
+    "trial restore has last proven one. Standby copies add a column with "
+    "their nodes and ages.\n\n"
     "A volume has no size while its node does not answer, or still measures it.",
     examples=(
         "skep volume ls",

@@ -84,6 +84,9 @@ def _format_plan(plan: RestorePlan, *, is_dry_run: bool) -> Iterator[str]:
 
 
 def _format_source(volume: PlannedVolume) -> str:
+    if volume.StandbyTime:
+        age = format_age_s(volume.StandbyAgeSeconds)
+        return f"the standby copy of {format_time(volume.StandbyTime)}: the data is {age} old"
     if (snapshot := volume.Snapshot) is None:
         return f"the copy {volume.Copy}"
     origin = "" if snapshot.Volume == volume.Name else f"{snapshot.Volume}, "

@@ -1,0 +1,232 @@
+"""Standby copies follow their labels and nodes, and services start on them after a node's loss."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster.faults import FAULTS
+from tests.sim.cluster.gallery import GALLERY, PHOTOS, SHARED, STANDBY, TAKEOVER, Gallery
+from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.oracle import Oracle
+from tests.sim.cluster.world import wait_until
+
+pytestmark = pytest.mark.slow
+
+SLOW_RAFT = {"Raft": {"ElectionTick": 25, "HeartbeatTick": 5}}
+BACKUPS = {"skep.backup.repository": "backups", "skep.backup.trial": "off"}
+
+
+async def install(cluster, volume_labels=TAKEOVER, labels=None):
+    repository = b"RESTIC_REPOSITORY=/backups\nRESTIC_PASSWORD=password\n"
+    if labels:
+        await cluster.request("POST", "/secrets/create", {"Name": "backups", "Data": repository})
+    gallery = Gallery(cluster, Oracle(cluster))
+    await gallery.deploy(volume_labels, labels)
+    return gallery
+
+
+async def install_on_worker(cluster, *labels):
+    await cluster.update_node(cluster["m1"], Availability="drain")
+    return await install(cluster, *labels)
+
+
+async def operate(cluster, path, body):
+    await cluster.request("POST", f"/cluster/volume-{path}", body)
+    await asyncio.sleep(30)
+    last = (await cluster.request("GET", "/cluster/volume-operations"))[-1]
+    assert last["Phase"] == "completed", last
+
+
+async def recover(cluster, machine, **fields):
+    machine.power_off()
+    await asyncio.sleep(40)
+    plan = await cluster.request("POST", "/cluster/recoveries", {"Node": machine.name, **fields})
+    return plan["Groups"][0]
+
+
+@simulated(spec=SLOW_RAFT)
+async def test_home_can_lose_power_three_times_in_turn_also_as_the_leader(cluster):
+    gallery = await install(cluster)
+    while cluster.leader is not gallery.home:
+        await FAULTS["kill manager"](cluster, cluster.leader, 0)
+        await asyncio.sleep(15)
+
+    for _ in range(3):
+        holder, lost = await gallery.wait_copied(), gallery.home
+        lost.power_off()
+        assert await wait_until(lambda: cluster.list_running(GALLERY), 30)
+        assert gallery.home is holder
+        assert await gallery.wait_copied() not in (holder, lost)
+        assert f"unless {lost.name} returns" in (await gallery.read_problems())["taken-over"]
+        lost.power_on()
+        await gallery.check_uploads()
+
+    assert [*await gallery.read_problems()] == ["files-left-behind"]
+
+
+@simulated(1, 2)
+async def test_uploads_to_a_node_that_was_cut_off_are_kept_and_counted(cluster):
+    gallery = await install_on_worker(cluster)
+    lost = gallery.home
+
+    await FAULTS["isolate"](cluster, lost, 40)
+    await gallery.check_uploads()
+
+    [kept] = [files for files in lost.engine.volumes.values() if files.copy_of == PHOTOS]
+    count = len({*kept.writes} - {*gallery.photos})
+    assert f"has {count} files" in (await gallery.read_problems())["files-left-behind"]
+    assert await gallery.wait_copied() is lost
+
+
+@simulated(1, 2)
+async def test_no_takeover_while_the_containers_serve_without_their_daemon(cluster):
+    gallery = await install_on_worker(cluster)
+    running = cluster.list_running(GALLERY)
+
+    gallery.home.daemon.process.kill()
+    await asyncio.sleep(90)
+
+    assert await cluster.read_node_state(gallery.home) == "down"
+    assert cluster.list_running(GALLERY) == running
+
+
+@simulated(1, 2)
+async def test_announced_stop_delays_the_takeover_also_under_a_new_leader(cluster):
+    gallery = await install_on_worker(cluster)
+    lost = gallery.home
+
+    lost.daemon.terminate()
+    assert await wait_until(lambda: not lost.daemon.process.is_alive, 90)
+    lost.power_off()
+    await asyncio.sleep(60)
+    await FAULTS["kill manager"](cluster, cluster.leader, 0)
+    await asyncio.sleep(180)
+
+    assert "has announced its stop" in (await gallery.read_problems())["takeover-blocked"]
+    assert await wait_until(lambda: gallery.home is not lost, 90)
+
+
+@simulated(1, 1)
+async def test_labels_come_and_go_without_a_new_task_and_passes_are_not_stored(cluster):
+    gallery = await install(cluster, SHARED)
+    running, store = cluster.list_running(GALLERY), cluster.leader.manager.components.store
+
+    await gallery.deploy(STANDBY)
+    await gallery.wait_copied()
+    version = store.view().version
+    await asyncio.sleep(120)
+
+    assert store.view().version - version <= 3
+    assert await cluster.request("GET", "/cluster/volume-operations") == []
+    assert await gallery.read_problems() == {}
+    await gallery.deploy(SHARED)
+    assert (gallery.list_holders(), [*store.view().standby_copies]) == ([], [])
+    assert cluster.list_running(GALLERY) == running
+
+
+@simulated(1, 3)
+async def test_copy_leaves_a_node_that_is_lost_or_drained(cluster):
+    gallery = await install_on_worker(cluster)
+    first = await gallery.wait_copied()
+
+    first.power_off()
+    second = await gallery.wait_copied()
+    await cluster.update_node(second, Availability="drain")
+    await asyncio.sleep(20)
+
+    assert await gallery.wait_copied() is second  # no other node can take it
+    assert "takes no tasks" in (await gallery.read_problems())["standby-missing"]
+    first.power_on()
+    await asyncio.sleep(30)
+    assert await gallery.wait_copied() is first
+
+
+@simulated(1, 2)
+async def test_copy_without_space_is_late_until_another_node_can_take_it(cluster):
+    gallery = await install_on_worker(cluster)
+    holder = await gallery.wait_copied()
+
+    async def fail_passes(duration_s):
+        for _ in range(duration_s):
+            cluster.world.storage.agents[holder.node.node_id].failing_step = "UpdateStandbyCopy"
+            await asyncio.sleep(1)
+
+    await fail_passes(60)
+    assert "no space left" in (await gallery.read_problems())["standby-late"]
+    await cluster.update_node(cluster["m1"], Availability="active")
+    await fail_passes(20)
+
+    assert (gallery.list_holders(), await gallery.read_problems()) == ([cluster["m1"]], {})
+
+
+@simulated(1, 2)
+async def test_move_to_the_node_of_the_copy_leaves_a_copy_elsewhere(cluster):
+    gallery = await install_on_worker(cluster)
+    holder, home = await gallery.wait_copied(), gallery.home
+
+    await operate(cluster, "moves", {"Volumes": [PHOTOS]})
+
+    assert (gallery.home, await gallery.wait_copied()) == (holder, home)
+    await gallery.check_uploads()
+
+
+@simulated(1, 2)
+async def test_recovery_needs_no_repository_and_no_label_of_a_removed_service(cluster):
+    gallery = await install_on_worker(cluster, STANDBY)
+    holder, lost = await gallery.wait_copied(), gallery.home
+    await recover(cluster, lost, DryRun=True)
+    assert cluster.list_running(GALLERY) == []
+    await cluster.request("DELETE", f"/services/{GALLERY}")
+    await asyncio.sleep(20)
+
+    plan = await cluster.request("POST", "/cluster/recoveries", {"Node": lost.name})
+    await asyncio.sleep(20)
+    await gallery.deploy(SHARED)
+
+    assert plan["Groups"][0]["Warnings"][0].startswith(f"the writes to {PHOTOS} after 20")
+    assert gallery.home is holder
+
+
+@pytest.mark.parametrize(
+    ("interval", "use_copies", "source"),
+    [("5s", None, "StandbyTime"), ("1h", None, "Snapshot"), ("5s", False, "Snapshot")],
+)
+@simulated(1, 2)
+async def test_recovery_takes_the_newer_of_copy_and_backup(cluster, interval, use_copies, source):
+    gallery = await install_on_worker(cluster, SHARED | {"skep.standby": interval}, BACKUPS)
+    backed_up = gallery.photos
+    await operate(cluster, "backups", {"Volumes": [PHOTOS]})
+
+    group = await recover(cluster, gallery.home, UseCopies=use_copies)
+    await gallery.wait_running()
+
+    assert [bool(volume[source]) for volume in group["Volumes"]] == [True, True]
+    assert gallery.photos[: len(backed_up)] == backed_up
+
+
+@simulated(1, 2)
+async def test_recovery_does_not_pass_over_a_newer_copy_on_a_node_that_is_down(cluster):
+    gallery = await install_on_worker(cluster, STANDBY, BACKUPS)
+    await operate(cluster, "backups", {"Volumes": [PHOTOS]})
+    await asyncio.sleep(60)
+    (holder := await gallery.wait_copied()).power_off()
+
+    group = await recover(cluster, gallery.home)
+
+    assert f"is on {holder.name}, which does not answer" in group["Problems"][0]
+
+
+@simulated(1, 2)
+async def test_takeover_does_not_undo_a_restore(cluster):
+    gallery = await install_on_worker(cluster, TAKEOVER, BACKUPS)
+    await operate(cluster, "backups", {"Volumes": [PHOTOS]})
+    (holder := await gallery.wait_copied()).power_off()
+    gallery.forget_copies()
+    await operate(cluster, "restores", {"Volume": PHOTOS, "Replace": True})
+
+    gallery.home.power_off()
+    holder.power_on()
+    await asyncio.sleep(60)
+
+    assert cluster.list_running(GALLERY) == []
+    assert "has a complete copy" in (await gallery.read_problems())["takeover-blocked"]
