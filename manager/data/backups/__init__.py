@@ -2,6 +2,7 @@
 
     core/plan.py       builds a backup from a volume's settings (services/core/backup_settings.py)
     core/sets.py       finds the volumes that are backed up together
+    core/members.py    chooses the member from which a replication group is backed up
     driver.py          the steps of a backup; upkeep.py has those of prunes and checks
     core/records.py    the stored results; core/schedule.py computes the next times from them
     loop.py            starts what is due (core/due.py); start.py does so on request

@@ -4,6 +4,8 @@
     restore.py          starts the restore of a set, as core/members.py and core/plan.py decide
     recover.py          starts a restore for each group of a lost node's volumes, as
                         core/lost_nodes.py and core/recovery.py decide
+    recover_members.py  does so for replication groups, as core/group_recovery.py decides
+    core/group_restore.py  plans the restore of a whole group; core/group_start.py stores both
     driver.py           installs the staging volumes that stage.py fills
     load.py             loads a dump, in the one-off task of core/load_task.py
     core/snapshots.py   decides who sees a snapshot, and chooses one
@@ -15,6 +17,7 @@
 Invariants:
 - A restore chooses its snapshots and its node at the start. A new leader continues with these.
 - Until the switch, a restore writes only to staging volumes.
-- A recovery moves a claim only together with all data that the claim's services mount, except the
-  data that the user has given up by name.
+- A member of a replication group gets a snapshot only while all other members are emptied.
+- Any other recovery moves a claim only together with all data that the claim's services mount,
+  except the data that the user has given up by name.
 """

@@ -10,6 +10,7 @@
     core/findings.py     reports second writers that already run
     core/first_starts.py records whether a new database has completed its initialization
     core/groups.py       keeps a replication group's members apart, and guards the group's end
+    core/member_data.py  lists each member's volumes, and finds the members with current data
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
     core/same_node.py    finds the one node of a stack's services with `skep.same-node`

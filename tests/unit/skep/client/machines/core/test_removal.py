@@ -230,3 +230,29 @@ def test_refusal_mentions_no_deadline_and_does_not_promise_data_that_is_to_be_de
         "service web: will be down: no room; act",
         "--force goes on nevertheless",
     ]
+
+
+def list_members(*states):
+    return [
+        ClaimStatus(
+            Name=f"db.{n}", Service="db", Slot=n, NodeID=f"w{n}", Hostname=f"w{n}", State=state,
+            IsMember=True,
+        )
+        for n, state in enumerate(states, 1)
+    ]  # fmt: skip
+
+
+def test_member_without_a_free_node_needs_force():
+    claims, targets = list_members(*[ClaimState.RUNNING] * 3), [create_target("w1")]
+
+    assert plan(targets, claims=claims).problems[0].startswith("db loses its member db.1 on w1")
+    assert plan(targets, claims=claims, force=True).problems == []
+
+
+def test_force_takes_no_second_member_of_a_group():
+    claims = list_members(ClaimState.RUNNING, ClaimState.WAITING, ClaimState.RUNNING)
+
+    [problem] = plan([create_target("w1")], claims=claims, force=True).problems
+
+    assert problem.startswith("db would keep 1 of its 3 members")
+    assert plan([create_target("w2!")], claims=claims, force=True).problems == []
