@@ -164,6 +164,7 @@ nav:
           - reference/stateful.md
           - reference/failover.md
           - reference/replication.md
+          - reference/member-data.md
           - reference/standby-copies.md
           - reference/cluster-volumes.md
           - reference/backups.md
