@@ -152,6 +152,9 @@ async def set_services(
         new_targets: dict[str, Mapping[str, int]] = {}
         for service_id, service in changes.items():
             if (existing := net_state.services.get(service_id)) is not None:
+                if (group := existing.group) is not None:
+                    # Members are never retired: a reset needs the flows that this would delete.
+                    existing = replace(existing, targets=group.select_targets(existing.targets, ""))
                 old_targets |= targets_by_address(existing, net_state.members)
             if service is None:
                 net_state.services.pop(service_id, None)

@@ -332,6 +332,8 @@ class OrchestrateLoop:
         for task in self._store.view().tasks.by(node=node.id):
             if task.service_id:
                 self._queue.add(task.service_id)
+            if task.status.Replication is not None:  # a lost node's claim no longer counts
+                self._enqueue(self._dependents.find(task.service_name))
             if (index := self._indexes.get(task.service_id)) is not None:
                 index.changed.add(get_slot_key(task))
 
@@ -360,7 +362,9 @@ def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
 
 
 def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
-    """Return whether a task has just become healthy or complete."""
+    """Return whether a task has just become healthy or complete, or has changed its role."""
+    if old is not None and old.status.Replication != task.status.Replication:
+        return True
     is_complete = task.status.State is TaskState.COMPLETE
     was_complete = old is not None and old.status.State is TaskState.COMPLETE
     return (is_target(task), is_complete) != (old is not None and is_target(old), was_complete)

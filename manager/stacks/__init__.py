@@ -21,7 +21,8 @@
     transitions.py          start a revision; carry out the state machine's decisions
     loop.py                 run the state machine (core/machine.py) on the leader
     core/progress.py        assess a deploy's services: by their tasks (core/task_progress.py),
-                            their listeners (core/loopback.py) and their rollouts
+                            their listeners (core/loopback.py), their primaries (core/primaries.py)
+                            and their rollouts
     core/watch.py           judge a release in the minutes after its deploy; watcher.py runs this,
                             and watch.py rolls the release back
     core/hotfix.py          let a new deploy supersede the one in progress

@@ -31,10 +31,12 @@ from manager.state.core.query import View
 from manager.state.objects.rollout import FULL_SHARE
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.replication import find_serving_primary
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import gets_traffic, is_target_of
 from skep.api.labels.http import HttpSettings, http_settings
 from skep.api.labels.http_options import list_guards
+from skep.api.labels.replication import has_role_probe
 from skep.api.labels.traefik import (
     HTTP_PROVIDER,
     Options,
@@ -62,10 +64,17 @@ def build_traefik_configuration(view: View, default_network: str = "") -> Docume
 
 
 def list_serving_tasks(view: View, service: Service) -> list[Task]:
-    """Return the running, healthy tasks, except canary or stable tasks whose weight is 0."""
-    targets = [task for task in view.tasks.by(service=service.id) if gets_traffic(view, task)]
+    """Return the running, healthy tasks, except standbys and tasks whose weight is 0."""
+    targets = [task for task in _list_without_standbys(view, service) if gets_traffic(view, task)]
     weights = compute_target_weights(view, service, targets)
     return [task for task in targets if weights[task.id]]
+
+
+def _list_without_standbys(view: View, service: Service) -> list[Task]:
+    tasks = view.tasks.by(service=service.id)
+    if (primary := find_serving_primary(view, tasks)) is not None:
+        return [primary]
+    return [task for task in tasks if not has_role_probe(task.service_labels)]
 
 
 def _add_service(http: Document, view: View, service: Service, default_network: str) -> None:
@@ -80,7 +89,7 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
         return
     targets = {
         task.id: task
-        for task in view.tasks.by(service=service.id)
+        for task in _list_without_standbys(view, service)
         if is_target_of(view, task, service.id, network_id)
     }
     split = _build_split(view, service, targets.keys())

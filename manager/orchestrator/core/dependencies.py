@@ -25,7 +25,7 @@ from manager.state.core.secret_references import clear_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.replication import find_primary, is_replication_group, list_members
+from manager.state.queries.replication import find_serving_primary, is_replication_group
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from skep.api.labels.autoscale import is_scaled_automatically
@@ -180,11 +180,18 @@ def meets_condition(
     if is_scaled_automatically(service.spec) and not _count_desired_tasks(service, tasks):
         # It starts on demand, and its dependents may be its only clients, so do not wait for it.
         return condition is not Condition.COMPLETE
+    if is_replication_group(service.spec) and condition is not Condition.COMPLETE:
+        # Clients need only the primary, and must not wait for a member on a lost node.
+        return find_serving_primary(view, tasks) is not None
+    return _meets_by_tasks(service, tasks, condition)
+
+
+def _meets_by_tasks(service: Service, tasks: list[Task], condition: Condition) -> bool:
     match condition:
         case Condition.STARTED:
             return any(task.running_ns or has_completed(task) for task in tasks)
         case Condition.HEALTHY:
-            return _is_healthy(view, service, tasks)
+            return _is_healthy(service, tasks)
         case Condition.COMPLETE:
             run_tasks = [
                 t for t in tasks if service.job and t.job_iteration == service.job.iteration
@@ -193,11 +200,7 @@ def meets_condition(
             return completed >= max(_count_desired_tasks(service, run_tasks), 1)
 
 
-def _is_healthy(view: View | Transaction, service: Service, tasks: list[Task]) -> bool:
-    if is_replication_group(service.spec):
-        # Clients need only the primary, and must not wait for a member on a lost node.
-        primary = find_primary(list_members(view, service))
-        return primary is not None and primary.is_up
+def _is_healthy(service: Service, tasks: list[Task]) -> bool:
     # A setup task may be healthy only briefly before it exits, so count completed tasks.
     done = [t for t in tasks if has_completed(t) and t.spec == service.spec.TaskTemplate]
     healthy = sum(map(is_target, tasks)) + len({task.slot_name for task in done})

@@ -20,6 +20,7 @@ from manager.orchestrator.core.reload_progress import get_ready_ns, is_reloading
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
+from manager.stacks.core.primaries import explain_missing_primary, needs_only_primary
 from manager.stacks.core.readiness import find_readiness_failure, get_probation_ns, list_new_crashes
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.core.task_errors import describe_errors, get_error, list_failures
@@ -62,6 +63,8 @@ def assess_tasks(
     wanted = count_wanted_tasks(view, service)
     if not wanted:
         return progress
+    if needs_only_primary(view, revision, service):
+        return _await_primary(view, service, progress)
     slots = group_slots(view, service, now_ns).values()
     tasks = [task for slot in slots for task in slot if not is_outdated(view, service, task)]
     up_to_date = [
@@ -84,7 +87,7 @@ def assess_tasks(
     ]
     is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
     if len(started) >= wanted and not is_in_monitor_period and not is_updating(service):
-        return progress
+        return _await_primary(view, service, progress)
     # Only first attempts count as progress, or a crash loop would extend the deadline forever.
     progress_times_ns = [
         max(get_ready_ns(t), t.ended_ns) for t in started if t.reload or not t.attempt
@@ -115,6 +118,13 @@ def assess_tasks(
         wake_ns=min((time_ns for time_ns in wake_times_ns if time_ns > now_ns), default=0),
         errors=describe_errors(view, failures),
     )
+
+
+def _await_primary(
+    view: View | Transaction, service: Service, progress: ServiceProgress
+) -> ServiceProgress:
+    reason = explain_missing_primary(view, service)
+    return replace(progress, state=ServiceState.STARTING, message=reason) if reason else progress
 
 
 def _assess_attempts(view: View | Transaction, service: Service) -> tuple[ServiceState, str] | None:

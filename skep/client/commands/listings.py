@@ -152,7 +152,10 @@ def _print_tasks(
     rows = build_task_rows(tasks, names, time.time_ns(), should_truncate=should_truncate)
     if not args.format or args.format.startswith("table "):
         rows = indent_earlier_tasks(rows)
-    print_listing(args, rows, _TASK_HEADINGS, _format_task)
+    if any(row.Role for row in rows):
+        print_listing(args, rows, (*_TASK_HEADINGS, "ROLE"), lambda r: (*_format_task(r), r.Role))
+    else:
+        print_listing(args, rows, _TASK_HEADINGS, _format_task)
 
 
 def _format_task(row: TaskRow) -> Sequence[str]:

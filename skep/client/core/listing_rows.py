@@ -15,6 +15,7 @@ from skep.api.ids import short_id
 from skep.api.references import parse_normalized
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.nodes import Node, TLSInfo
+from skep.api.types.replication import ReplicationStatus
 from skep.api.types.services import Service, ServiceStatus
 from skep.api.types.tasks import Task, TaskSpec
 from skep.process.times import SECOND_NS, from_api_time
@@ -35,8 +36,8 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
     Replicas: str
 
 
-class TaskRow(Struct, frozen=True, kw_only=True):
-    """A row of `service ps` and `stack ps`."""
+class TaskRow(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A row of `service ps` and `stack ps`. Only a replication group's members have a `Role`."""
 
     CurrentState: str
     DesiredState: str
@@ -46,6 +47,7 @@ class TaskRow(Struct, frozen=True, kw_only=True):
     Name: str
     Node: str
     Ports: str
+    Role: str = ""
 
 
 class NodeRow(Struct, frozen=True, kw_only=True):
@@ -161,7 +163,12 @@ def _build_task_row(
         Name=f"{names.get(task.ServiceID, task.ServiceID)}.{task.Slot or task.NodeID}",
         Node=names.get(task.NodeID, task.NodeID),
         Ports=",".join(f"*:{p.PublishedPort}->{p.TargetPort}/{p.Protocol}" for p in ports),
+        Role=_format_role(status.Replication),
     )
+
+
+def _format_role(status: ReplicationStatus | None) -> str:
+    return "" if status is None else f"{status.Role}{' (synced)' if status.IsSynced else ''}"
 
 
 def _format_image(spec: TaskSpec, *, should_truncate: bool) -> str:

@@ -2,9 +2,14 @@
 
 import asyncio
 
+import pytest
+
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.sim.cluster import faults
+from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.replication import LAG_BYTES, build_group, get_slot
+from tests.sim.cluster.test_readiness import deploy
 
 
 async def create_group(cluster, **fields):
@@ -65,3 +70,72 @@ async def test_role_is_unknown_without_a_daemon_and_probed_anew_after_its_restar
     await outage
     await asyncio.sleep(10)
     assert await read_roles(cluster) == ["synced", "synced", "primary"]
+
+
+@simulated()
+async def test_nodes_are_sent_the_primary_also_while_its_daemon_is_away(cluster):
+    ports = [{"TargetPort": 5432, "PublishedPort": 5432}]
+    group = await create_group(cluster, EndpointSpec={"Ports": ports})
+    first = group.primary
+    other = next(m for m in cluster.machines if m is not group.machines[first])
+
+    outage = asyncio.create_task(faults.kill_daemon(cluster, group.machines[first], 60))
+    await asyncio.sleep(40)
+    sent = other.plane.find_service(5432).group
+    assert (len(sent.member_ids), sent.primary_id) == (3, first.task_id)
+
+    group.switch_over(2)
+    await asyncio.sleep(5)
+    assert other.plane.find_service(5432).group.primary_id == group.primary.task_id != first.task_id
+    await outage
+
+
+@simulated(managers=1)
+async def test_probe_of_another_host_and_dns_round_robin_are_refused(cluster):
+    for probe in ("http://db-2:8008/", "http://localhost@db/", "http://localhost/a b", ":8008/a"):
+        spec = build_group()
+        spec["Labels"]["skep.replication.primary"] = probe
+        with pytest.raises(ApiError, match="write http://localhost:PORT/PATH, or a shell command"):
+            await cluster.request("POST", "/services/create", spec)
+    spec = build_group() | {"EndpointSpec": {"Mode": "dnsrr"}}
+    with pytest.raises(ApiError, match="needs the endpoint mode vip"):
+        await cluster.request("POST", "/services/create", spec)
+
+
+def build_stack_group(**variables):
+    spec = build_group("site_db", **variables)
+    spec["Labels"][NAMESPACE_LABEL] = "site"
+    return spec
+
+
+@simulated(managers=1, workers=2)
+async def test_deploy_fails_without_a_primary(cluster):
+    reason = await deploy(cluster, build_stack_group(NEVER_PRIMARY=1))
+
+    assert "no member is the primary" in reason
+
+
+@pytest.mark.parametrize("condition", ["started", "healthy"])
+@simulated(managers=1, workers=2)
+async def test_dependent_starts_once_there_is_a_primary(cluster, condition):
+    await cluster.request("POST", "/services/create", build_group(SYNCS_AFTER=20))
+    web = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "app:1"}}}
+    labels = {"skep.depends_on": f"db:{condition}"}
+    await cluster.request("POST", "/services/create", web | {"Labels": labels})
+
+    await asyncio.sleep(19)
+    assert cluster.list_running("web") == []
+    await asyncio.sleep(10)
+    assert len(cluster.list_running("web")) == 1
+
+
+@simulated()
+async def test_dependent_is_deployed_while_a_member_is_down(cluster):
+    labels, group = {"skep.depends_on": "db:healthy"}, cluster.world.groups["site_db"]
+    assert await deploy(cluster, build_stack_group(), labels=labels) == ""
+    group.machines[group.primary].power_off()
+    await asyncio.sleep(15)
+
+    assert await deploy(cluster, build_stack_group(), labels=labels, VERSION=2) == ""
+
+    assert [web.variables["VERSION"] for _, web in cluster.list_running("site_web")] == ["2"]

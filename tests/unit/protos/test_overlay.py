@@ -16,6 +16,7 @@ from skep.api.types.overlay import (
     AttachmentAddresses,
     Member,
     NetworkUpdate,
+    OverlayGroup,
     OverlayKey,
     OverlayService,
     OverlayUpdate,
@@ -163,3 +164,16 @@ def test_node_that_cannot_read_a_guard_gets_neither_the_route_nor_its_ports() ->
     )
     sent.guarded_http = b"unreadable"
     assert from_wire(message).networks[0].services[0].ports == (other,)
+
+
+@pytest.mark.parametrize(("primary_id", "expected"), [("t2", {"t2": 1}), ("", {})])
+def test_older_node_sees_only_a_groups_primary(primary_id, expected) -> None:
+    group = OverlayGroup(("t1", "t2", "t3"), primary_id)
+    service = OverlayService(id="s", names=("db",), targets={"t1": 1, "t2": 1}, group=group)
+    update = OverlayUpdate(networks=(NetworkUpdate(network_id="net", services=(service,)),))
+    message = to_wire(update)
+    assert from_wire(message) == update
+
+    message.networks[0].services[0].ClearField("group")
+
+    assert from_wire(message).networks[0].services[0].targets == expected

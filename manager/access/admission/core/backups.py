@@ -13,16 +13,18 @@ from skep.api.access.rights import MissingRight, Requirement, Rights
 from skep.api.backup_repository import RepositoryKind, parse_location, parse_repository
 from skep.api.errors import InvalidArgument
 from skep.api.labels.backups import COMMAND_LABELS, list_backup_labels, list_repository_names
+from skep.api.labels.registry import list_labels
 from skep.api.labels.table.backups import BACKUP_REPOSITORY
+from skep.api.labels.table.replication import REPLICATION
 from skep.api.labels.table.services import MOVE_FLUSH
 from skep.api.types.access import AccessScope, Entitlement
 from skep.api.types.services import ServiceSpec
 
 
 def check_data_commands(rights: Rights, stack: str, spec: ServiceSpec) -> None:
-    """Require the right to exec for the commands of backups and moves. Errors: PermissionDenied."""
+    """Require the right to exec for backups, moves and role probes. Errors: PermissionDenied."""
     for labels in (spec.Labels, *list_backup_labels(spec)):
-        for label in (*COMMAND_LABELS, MOVE_FLUSH):
+        for label in (*COMMAND_LABELS, MOVE_FLUSH, *list_labels(REPLICATION)):
             if label.is_set(labels) and not rights.allows("exec", "container", stack):
                 where = f"in service {spec.Name}, which the label {label} needs"
                 raise MissingRight(rights.user, "exec", "container", where)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import argparse
-from contextlib import ExitStack
+import time
+from contextlib import ExitStack, suppress
 from functools import partial
 
 from skep.api.errors import SkepError, Unavailable
 from skep.client.command import Command
-from skep.client.connection.api_client import api_path, connect
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.forwarding.relay import (
     listen,
     parse_port_pair,
@@ -16,7 +17,14 @@ from skep.client.forwarding.relay import (
     serve_in_background,
 )
 from skep.client.output.terminal import print_lines
-from skep.client.running.targets import TARGET_HELP, find_running_container
+from skep.client.running.targets import (
+    TARGET_HELP,
+    Container,
+    find_running_container,
+    has_lost_role,
+)
+
+_ROLE_POLL_S = 1.0
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -53,10 +61,21 @@ def _run(args: argparse.Namespace) -> int:
                 )
         print_lines(lines)
         try:
+            _watch_role(api, container)
             api.call("POST", api_path("containers", container.Id, "wait"), timeout_s=None)
         except Unavailable as error:
             raise Unavailable(f"lost the connection to {name}") from error
     raise SkepError(f"{name} has stopped")
+
+
+def _watch_role(api: ApiClient, container: Container) -> None:
+    """Fail once a primary stops or loses its role; return at once for any other container."""
+    while container.primary is not None:
+        with suppress(ErrorResponse):  # the managers may be electing a leader
+            if has_lost_role(api, container.primary):
+                raise SkepError(f"{container.name} is no longer the primary: run the command again")
+        find_running_container(api, container.Id)
+        time.sleep(_ROLE_POLL_S)
 
 
 PORT_FORWARD = Command(

@@ -102,6 +102,9 @@ def test_commands_need_the_right_to_exec(shop, place):
         shop.create("ci", "shop_db", IN_SHOP, place(before="sync"))
     with refused("'exec container' in service shop_db, which the label skep.move.flush needs"):
         shop.create("ci", "shop_db", IN_SHOP, ROWS, labels({"skep.move.flush": "sync"}))
+    probe = {"skep.stateful": "true", "skep.replication.primary": "http://localhost/primary"}
+    with refused("which the label skep.replication.primary needs"):
+        shop.create("ci", "shop_db", IN_SHOP, ROWS, labels(probe))
     assert shop.create("ci", "shop_db", IN_SHOP, place(schedule="@daily"))
 
 
