@@ -17,6 +17,7 @@ from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.report import Location
 from skep.client.compose.core.values import Section
+from skep.postgres_member.core.options import Refusal, check_settings, parse_options
 
 _Error = tuple[Location, str]
 
@@ -87,6 +88,10 @@ def iter_conflicts(namespace: Namespace, key: str) -> Iterator[_Error]:
         yield service.locate("image"), "needs an image of PostgreSQL, as `image` or `build`"
     for place, reason in _iter_fixed_settings(service):
         yield place, f"cannot be combined with failover, since {reason}: remove it"
+    try:
+        check_settings(parse_options(service.get("command", ())))
+    except Refusal as error:
+        yield service.locate("command"), str(error)
     data = find_data_mount(service)
     if data is None or not _is_named_volume(data) or data.get("read_only"):
         yield (

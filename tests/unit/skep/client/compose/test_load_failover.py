@@ -150,6 +150,8 @@ def test_managers_refuse_the_label_that_no_client_has_expanded():
         ("database: postgres", "database: mysql", "only with `database: postgres`, not mysql"),
         ("database: postgres, ", "", "only with `database: postgres`: add it"),
         ("image: postgres:17", "", "needs an image"),
+        ("max_connections=120", "synchronous_commit=off", "can lose a commit"),
+        ("[postgres, -c,", "[sh, -c,", "cannot take the argument sh"),
         ("# keys", "entrypoint: [sh]", "db.entrypoint: cannot be combined with failover"),
         ("# keys", "deploy: {replicas: 2}", "replicas: .* three members"),
         ("# keys", "deploy: {mode: global}", "mode: .* three members"),
