@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import shutil
 import socket
+import sys
 from contextlib import ExitStack, contextmanager
 
 import pytest
 
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.lan import run
 from tests.integration.cluster.replication import (
     ECHO_PORT,
     HTTP_PORT,
@@ -144,7 +146,8 @@ def test_clients_follow_the_primary_and_slot_names_reach_each_member(start_hosts
     group.wait_for_primary(3)
     set_role(group.tasks[2], "synced")
     wait_until(lambda: read_roles(group.manager, "db")[2] == "synced", "the demotion")
-    assert group.manager.skep("exec", "db", "cat", "/data/index.html").strip() == "3"
+    skep_exec = sys.executable, "-m", "agent", "exec", "-H", group.manager.url
+    assert run(*skep_exec, "db", "cat", "/data/index.html").strip() == "3"
 
     with group.expect_resets():
         set_role(group.tasks[3], "standby")
