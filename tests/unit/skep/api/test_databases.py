@@ -3,6 +3,7 @@
 import pytest
 
 from skep.api.databases import is_database, is_database_server
+from skep.api.types.runs import ONE_OFF_LABEL
 
 
 @pytest.mark.parametrize(
@@ -36,3 +37,19 @@ def test_database_is_known_by_its_image_or_path(image, target, expected):
 )
 def test_server_is_told_from_a_client(image, command, expected):
     assert is_database_server(image, command.split()) == expected
+
+
+@pytest.mark.parametrize(
+    ("image", "target", "labels", "expected"),
+    [
+        ("own", "/srv", {"skep.database": "postgres"}, (True, True)),
+        ("own", "/srv", {"skep.database": "postgres", ONE_OFF_LABEL: ""}, (True, False)),
+        ("postgres", "/var/lib/postgresql", {"skep.database": "none"}, (False, False)),
+        ("own", "/config", {"skep.database": "sqlite"}, (True, False)),
+        ("own", "/d", {"skep.database": "sqlite", "skep.database.path": "/db/a"}, (False, False)),
+    ],
+)
+def test_declaration_replaces_the_guess(image, target, labels, expected):
+    is_server = is_database_server(image, ["start"], labels)
+
+    assert (is_database(image, target, labels), is_server) == expected

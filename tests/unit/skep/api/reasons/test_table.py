@@ -36,6 +36,8 @@ def explain(kind):
 
 MESSAGES = [
     (parse_task_error, "", set()),
+    (parse_task_error, tasks.PASSWORD_PENDING, {T.PASSWORD_NOT_SET}),
+    (parse_task_error, tasks.PASSWORD_REFUSED, {T.PASSWORD_NOT_SET, T.PASSWORD_REFUSED}),
     (parse_task_error, tasks.UNHEALTHY, {T.FAILS_HEALTH_CHECK, T.UNHEALTHY}),
     (parse_task_error, NonZeroExit(ExitStatus(1)).message, set()),
     (parse_task_error, NonZeroExit(ExitStatus(1), tasks.UNHEALTHY).message, {T.UNHEALTHY}),

@@ -1,0 +1,43 @@
+"""A recipe adds to a container only the settings that its spec and its image lack."""
+
+import pytest
+from msgspec import UNSET
+
+from agent.databases.core.container import apply_recipe
+from skep.api.recipes.declared import find_database
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import ContainerCreateRequest, HealthConfig
+from skep.api.types.images import ImageConfig
+from skep.api.types.tasks import TaskSpec
+
+OWN = HealthConfig(Test=["CMD", "true"])
+
+
+def apply(kind, check=UNSET, entrypoint=(), **image):
+    template = TaskSpec(ContainerSpec=ContainerSpec(Command=[*entrypoint]))
+    request = ContainerCreateRequest(Healthcheck=check, Entrypoint=[*entrypoint] or None)
+    database = find_database(template, {"skep.database": kind})
+    return apply_recipe(request, database, ImageConfig(**image))
+
+
+@pytest.mark.parametrize("check", [OWN, HealthConfig(Test=["NONE"])])
+def test_health_check_of_the_spec_or_the_image_stays(check):
+    assert apply("postgres", check).Healthcheck == check
+    assert apply("postgres", Healthcheck=check).Healthcheck is UNSET
+
+
+def test_times_without_a_test_apply_to_the_recipes_check():
+    check = apply("postgres", HealthConfig(Retries=2)).Healthcheck
+
+    assert ("pg_isready" in check.Test[-1], check.Retries) == (True, 2)
+
+
+def test_start_script_precedes_only_the_images_entrypoint():
+    request = apply("mysql", Entrypoint=["official"], Cmd=["mysqld"])
+
+    assert (request.Entrypoint[0], request.Entrypoint[-1], request.Cmd) == (
+        "sh",
+        "official",
+        ["mysqld"],
+    )
+    assert apply("mysql", entrypoint=["own"]).Entrypoint == ["own"]

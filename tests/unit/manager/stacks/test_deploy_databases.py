@@ -1,0 +1,241 @@
+"""A declared database gets backups, one writer, and a new password before its clients do."""
+
+import pytest
+from msgspec.structs import replace
+
+from manager.secrets.kinds import SECRET
+from manager.secrets.queries import inspect_rotation
+from manager.secrets.rollback import roll_back_secret_or_config
+from manager.secrets.rotate import rotate_secret_or_config
+from manager.services.core.backup_settings import list_backup_settings, select_settings
+from manager.services.create import create_service
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.containers import VolumeOptions
+from skep.api.types.contents import RotationState as R
+from skep.api.types.services import UpdateConfig
+from skep.api.types.stacks import DeployState as S
+from skep.api.types.tasks import PASSWORD_REFUSED, TaskState
+from tests.stateful.invariants import live_tasks
+from tests.stateful.specs import with_container
+from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.stacks.harness import BROKEN, CANARY, stack
+
+FOLDER = "/var/lib/postgresql/data"
+ROWS = volume("rows", FOLDER)
+FROM_FILE = ["POSTGRES_PASSWORD_FILE=/run/secrets/shop_key"]
+
+
+def database(kind="postgres", mount=ROWS, labels=None, **options):
+    labels = ({"skep.database": kind} if kind else {}) | (labels or {})
+    return app("db", mount, volume("files", "/files"), image="db", labels=labels, **options)
+
+
+def release(key, kind="postgres", labels=None, client_labels=None, **client):
+    db = with_container(database(kind, labels=labels, secrets=("shop_key",)), Env=FROM_FILE)
+    web = app("web", secrets=("shop_key",), labels=client_labels)
+    return stack(db, with_container(web, **client), key=key)
+
+
+def list_keys(shop, name):
+    tasks = [
+        t for t in live_tasks(shop.view, shop.get(name)) if t.status.State is TaskState.RUNNING
+    ]
+    secrets = (shop.view.secrets.require(t.spec.ContainerSpec.Secrets[0].SecretID) for t in tasks)
+    return [secret.spec.Data for secret in secrets]
+
+
+def rotate(shop, key):
+    return shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_key", key, SYSTEM))
+
+
+def list_states(shop):
+    status = inspect_rotation(shop.view, SECRET, "shop_key", shop.env.store.now_ns())
+    return [service.State for service in status.Services]
+
+
+def deploy_slow_database(shop, spec):
+    assert shop.deploy(spec) is S.DEPLOYED
+    for agent in shop.agents.values():
+        agent.start_times_s["db"] = 45
+
+
+def refuse_password(shop):
+    shop.wait(20)
+    [task] = live_tasks(shop.view, shop.get("db"))
+    shop.agents[task.node_id].containers[task.id].error = PASSWORD_REFUSED
+    shop.wait(30)
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"client_labels": CANARY}, {"labels": {"skep.secrets.change-mode": "none"}}]
+)
+def test_clients_get_a_rotated_password_after_the_server(shop, options):
+    deploy_slow_database(shop, release(b"old", **options))
+
+    assert "shop_db restarts with the new password" in rotate(shop, b"new").Warnings[0]
+
+    shop.wait(40)
+    assert (list_keys(shop, "web"), list_states(shop)) == ([b"old"], [R.UPDATING] * 2)
+    shop.wait(30)
+    assert (list_keys(shop, "web"), list_states(shop)) == ([b"new"], [R.DONE] * 2)
+
+
+def test_refused_rotation_halts_and_clients_keep_the_valid_password(shop):
+    deploy_slow_database(shop, release(b"old"))
+    rotate(shop, b"new")
+
+    refuse_password(shop)
+    shop.crash("web")
+    shop.wait(15)
+
+    assert (list_keys(shop, "web"), list_states(shop)) == ([b"old"], [R.HALTED] * 2)
+    shop.call(roll_back_secret_or_config(shop.env, SECRET, "shop_key", 0, SYSTEM))
+    shop.wait(70)
+    assert (list_keys(shop, "db"), list_states(shop)) == ([b"old"], [R.DONE] * 2)
+
+
+def test_refused_password_rolls_its_deploy_back(shop):
+    deploy_slow_database(shop, release(b"old"))
+    shop.start(release(b"new"))
+
+    refuse_password(shop)
+
+    assert shop.settle() is S.ROLLED_BACK
+    assert list_keys(shop, "db") + list_keys(shop, "web") == [b"old"] * 2
+
+
+@pytest.mark.parametrize(
+    ("image", "state", "key"), [("v2", S.DEPLOYED, b"new"), (BROKEN, S.ROLLED_BACK, b"old")]
+)
+def test_deploy_leaves_the_server_and_its_clients_with_one_password(shop, image, state, key):
+    shop.deploy(release(b"old"))
+
+    assert shop.deploy(release(b"new", Image=image)) is state
+    assert list_keys(shop, "db") + list_keys(shop, "web") == [key] * 2
+
+
+def test_other_variable_of_a_shared_env_file_keeps_its_canary(shop):
+    labels = {"skep.secrets.env-file": "shop_key"}
+    web = app("web", secrets=("shop_key",), labels=CANARY)
+    shop.deploy(
+        stack(database(labels=labels, secrets=("shop_key",)), web, key=b"POSTGRES_PASSWORD=a")
+    )
+
+    assert not rotate(shop, b"POSTGRES_PASSWORD=a\nDEBUG=1").Warnings
+    shop.wait(30)
+    assert list_states(shop) == [R.DONE, R.PAUSED]
+
+
+@pytest.mark.parametrize("key", [b"\n", b"a\0b", b"\xff"])
+def test_password_that_no_server_can_take_is_refused(shop, key):
+    shop.deploy(release(b"old"))
+
+    with pytest.raises(InvalidSpec, match="POSTGRES_PASSWORD of the database"):
+        rotate(shop, key)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "text"),
+    [
+        (release(b"old", kind=""), release(b"old"), "by hand"),
+        (release(b"old"), release(b"new", Env=["URL=pg://postgres:old@db"]), "to shop_web too"),
+        (release(b"old"), release(b"new", client_labels=CANARY), "--skip-canary"),
+    ],
+)
+def test_deploy_that_could_lock_clients_out_stops(shop, before, after, text):
+    shop.deploy(before)
+
+    [hazard] = [hazard for hazard in shop.plan(after).Hazards if hazard.Name]
+
+    assert text in hazard.Message + hazard.Remedy
+
+
+DUMPS = {"dump", "load", "query"}
+SUBPATH = volume("rows", FOLDER, VolumeOptions=VolumeOptions(Subpath="a"))
+
+
+@pytest.mark.parametrize(
+    ("spec", "expected"),
+    [
+        (database(), DUMPS),
+        (database(mount=volume("rows", "/var/lib/postgresql")), DUMPS),
+        (database(labels={"skep.backup.after": "true"}), DUMPS),
+        (database(labels={"skep.backup.stop": "true"}), {"stops", "load", "query"}),
+        (database(mount=SUBPATH), {"stops", "load"}),
+        (with_container(database(), Args=["sh", "-c", "postgres"]), {"stops", "load"}),
+        (database("sqlite"), {"stops"}),
+        (database("sqlite", labels={"skep.database.path": f"{FOLDER}/a.db"}), DUMPS),
+        (database("none"), set()),
+        (database(""), set()),
+    ],
+)
+def test_recipe_chooses_a_method_that_keeps_all_data(shop, spec, expected):
+    shop.deploy(stack(spec))
+
+    labelled = list_backup_settings(shop.view)
+    rows, files = (select_settings(shop.view, labelled, name, "shop") for name in ("rows", "files"))
+
+    assert {name for name in (*DUMPS, "stops") if getattr(rows, name)} == expected
+    assert (files.dump, files.is_backed_up_with(rows)) == ("", True)
+
+
+def test_recipe_alone_brings_no_retention(shop):
+    shop.deploy(stack(database()))
+
+    assert list_backup_settings(shop.view) == {}
+
+
+def test_plan_shows_only_the_parts_that_the_user_has_not_replaced(shop):
+    own = VolumeOptions(Labels={"skep.backup.dump": "a", "skep.backup.load": "b"})
+    spec = database(mount=replace(ROWS, VolumeOptions=own), labels={"skep.move.flush": "c"})
+
+    assert [note.Message for note in shop.plan(stack(spec)).Notes if note.Kind == "database"] == [
+        "the recipe for PostgreSQL brings one writer, a health check, a query for trial restores, "
+        "password changes in the server"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("spec", "error"),
+    [
+        (database("redis", volume("rows"), count=2), "destroys a database"),
+        (database(mount=volume("rows", FOLDER, "shared")), "two servers"),
+        (database("sqlite", labels={"skep.database.path": "/a.db"}), "no mount"),
+        (database("sqlite", labels={"skep.database.path": "/files/a'b"}), "a path in the"),
+        (database("oracle"), "redis or sqlite"),
+    ],
+)
+def test_contradictory_declaration_is_refused(shop, spec, error):
+    assert error in str(shop.plan(stack(spec)).Errors)
+
+
+def test_none_ends_the_guess(shop):
+    assert shop.plan(stack(database("", count=2))).Errors
+    assert shop.deploy(stack(database("none", count=2))) is S.DEPLOYED
+
+
+@pytest.mark.parametrize(
+    "options", [{"labels": CANARY}, {"update": UpdateConfig(Order="start-first")}]
+)
+def test_no_message_advises_sharing_a_database(shop, options):
+    text = str(shop.plan(stack(database("", **options))))
+
+    assert ("would run two tasks" in text, "=shared" in text) == (True, False)
+
+
+def test_declaration_outside_a_deploy_makes_the_present_node_the_home(shop):
+    shop.call(create_service(shop.env, database("", on="==host-w2")))
+    shop.wait(10)
+
+    shop.update("db", database(update=UpdateConfig(Order="start-first")))
+    for _ in range(200):
+        shop.wait(0.1)
+        tasks = live_tasks(shop.view, shop.get("db"))
+        assert sum(task.status.State is TaskState.RUNNING for task in tasks) <= 1
+
+    assert [(t.node_id, t.service_labels["skep.database"]) for t in tasks] == [("w2", "postgres")]
+    assert {claim.source: claim.node_id for claim in shop.view.claims} == {
+        "rows": "w2",
+        "files": "w2",
+    }
