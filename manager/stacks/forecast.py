@@ -33,7 +33,7 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.core.exited_servers import has_exited_server, list_completed_tasks
 from manager.stacks.core.restores import find_awaited_dump, list_awaited_dumps
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
-from manager.stacks.groups import explain_group_refusal
+from manager.stacks.groups import explain_group_refusal, find_conversion_hazard
 from manager.stacks.writers import check_writers
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import node_volume_id
@@ -152,6 +152,9 @@ def list_downtime_hazards(
     for service in services:
         forecast = forecasts.get(service.spec.Name)
         if forecast is None or not forecast.Replaced or service.job is not None:
+            continue
+        if hazard := find_conversion_hazard(tx, service):
+            yield hazard
             continue
         has_clients = receives_traffic(service.spec) or service.id in dependency_ids
         if not has_clients or active_rollout(tx, service.id) is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from manager.orchestrator.claims.core.consumers import VolumeConsumer
 from manager.orchestrator.claims.core.groups import (
     explain_stale_data,
+    has_members,
     list_free_nodes,
     list_homes,
     needs_own_node,
@@ -15,6 +16,9 @@ from manager.stacks.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.replication import is_replication_group
+from manager.state.queries.targets import is_target
+from skep.api.types.hazards import Hazard, HazardKind
 
 
 def explain_group_refusal(changeset: Changeset, service: Service) -> str:
@@ -25,6 +29,21 @@ def explain_group_refusal(changeset: Changeset, service: Service) -> str:
     if needs_own_node(service.spec):
         return _explain_missing_nodes(tx, slot)
     return explain_stale_data(tx, slot)
+
+
+def find_conversion_hazard(tx: Transaction, service: Service) -> Hazard | None:
+    """Return the downtime of a running service that becomes a group, or stops being one."""
+    is_group = is_replication_group(service.spec)
+    is_serving = any(map(is_target, tx.tasks.by(service=service.id)))
+    if not is_serving or is_group == has_members(tx, service):
+        return None
+    end = "a new member has copied its data" if is_group else "it runs without its group"
+    return Hazard(
+        Kind=HazardKind.DOWNTIME.value,
+        Object=f"service {service.spec.Name}",
+        Message=f"requests fail until {end}",
+        Remedy="deploy when a gap does no harm",
+    )
 
 
 def _explain_missing_nodes(tx: Transaction, slot: VolumeConsumer) -> str:
