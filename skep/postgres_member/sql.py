@@ -6,8 +6,6 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
-import psycopg2
-
 from skep.postgres_member.core.config import ROLE, RUN_DIR, MemberConfig
 from skep.postgres_member.core.fence import LogEnd
 from skep.postgres_member.core.formation import SLOTS
@@ -38,6 +36,8 @@ WHERE NOT pg_is_in_recovery()
 @contextmanager
 def connect(port: str, host: str = RUN_DIR, **parameters: str) -> Iterator[RunQuery]:
     """Yield a function that runs a statement, and raises OSError if that fails."""
+    import psycopg2  # noqa: PLC0415 - only the image has it
+
     parameters |= {"user": ROLE, "dbname": "postgres", "options": _OPTIONS}
     try:
         with closing(
