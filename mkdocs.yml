@@ -163,6 +163,7 @@ nav:
           - reference/volumes.md
           - reference/stateful.md
           - reference/failover.md
+          - reference/postgres-members.md
           - reference/replication.md
           - reference/member-data.md
           - reference/standby-copies.md

@@ -42,11 +42,9 @@ class DataDirectory:
         """Record that the data now belongs to the group."""
         remove_file(self.path / "postmaster.opts")
 
-    def check_version(self, major: str) -> None:
+    def check_version(self, major: str, home: Path = _HOME) -> None:
         """Reject data of another major version, also in the folder of another image's layout."""
-        folders = (
-            [self.path] if self.has_data() else [_HOME, _HOME / "data", *_HOME.glob("*/docker")]
-        )
+        folders = [self.path] if self.has_data() else [home, home / "data", *home.glob("*/docker")]
         for folder in folders:
             version = read_file(folder / "PG_VERSION").strip()
             if version and version != major:

@@ -113,6 +113,8 @@ def make_patroni_config(
     """Return Patroni's file. It has no `bootstrap`, so Patroni never creates an empty database."""
     host, login = config.format_host(config.slot), {"username": ROLE, "password": password}
     sockets = ",".join(filter(None, (RUN_DIR, settings["unix_socket_directories"])))
+    # A reload of an edited postgresql.conf must not change these.
+    checked = {name: settings[name] for name in ("fsync", "full_page_writes", "synchronous_commit")}
     return {
         "scope": SCOPE,
         "name": format_name(config.slot),
@@ -142,7 +144,7 @@ def make_patroni_config(
             "use_unix_socket": True,
             "use_unix_socket_repl": True,
             "authentication": {"superuser": login, "replication": login},
-            "parameters": {"unix_socket_directories": sockets},
+            "parameters": {"unix_socket_directories": sockets, **checked},
             "pre_promote": "skep-member fence",
             "bin_name": {"pg_rewind": "skep-member-rewind"},
             "create_replica_methods": ["clone"],

@@ -1,0 +1,98 @@
+"""The long failover run, and the checks of a group's times. See development.md."""
+
+import os
+import random
+import subprocess
+import time
+from contextlib import ExitStack
+from itertools import count, pairwise
+
+import pytest
+
+from tests.integration.failover.faults import FAILOVER_FAULTS, FAULTS, MIXABLE_FAULTS
+from tests.integration.failover.ledger import run_ledger
+from tests.integration.failover.rounds import OPERATIONS, run_mixed_round, run_operation, run_round
+from tests.manual.conftest import needs_hosts
+
+FAILOVERS = int(os.environ.get("SKEP_CHAOS_FAILOVERS") or 0)
+SEED = int(os.environ.get("SKEP_TEST_SEED", "1"))
+_LOAD, _LOAD_S = 40, 300
+
+pytestmark = [needs_hosts, pytest.mark.soak, pytest.mark.timeout(0)]
+needs_idle_machine = pytest.mark.skipif(
+    not os.environ.get("SKEP_CHAOS_TIMES"), reason="make test-chaos"
+)
+
+
+def plan_rounds(chance):
+    """Yield faults and operations. Each pass has every fault, and every operation under a fault."""
+    for _ in count():
+        common = ["power-cut", "partition", "frozen-node", "frozen-patroni", "lagging-standby"]
+        rounds = [(fault, "") for fault in (*FAULTS, *common, *common)]
+        rounds += [(chance.choice([*MIXABLE_FAULTS]), operation) for operation in OPERATIONS]
+        yield from chance.sample(rounds, len(rounds))
+
+
+@pytest.mark.skipif(not FAILOVERS, reason="make test-chaos")
+def test_no_acknowledged_row_is_lost_in_many_failovers():
+    """A failover counts if another member took writes while the fault lasted."""
+    chance, failovers = random.Random(SEED), 0
+    with run_ledger() as ledger:
+        for fault, operation in plan_rounds(chance):
+            print(f"{time.strftime('%T')} {fault} {operation}", flush=True)
+            if operation:
+                run_mixed_round(ledger, fault, operation, chance)
+            else:
+                print(f"    writes after {run_round(ledger, fault, chance):.1f} s")
+                failovers += fault in FAILOVER_FAULTS
+            assert ledger.list_missing(ledger.settle()[0]) == []
+            print(
+                f"    {failovers} failovers, {len(ledger.list_acks())} rows, none lost", flush=True
+            )
+            if failovers == FAILOVERS:
+                break
+        ledger.check_members_equal()
+
+
+def measure_switchover_s(ledger):
+    """Return the longest time without a commit that any node's writer sees."""
+    ledger.settle()
+    start_s = time.monotonic()
+    run_operation(ledger, "switchover")
+    ledger.wait_for_writes()
+    acks = [ack for ack in ledger.list_acks(start_s) if ack.host == "db"]
+    return max(
+        later.end_s - earlier.end_s
+        for machine in ledger.group.machines
+        for earlier, later in pairwise(ack for ack in acks if ack.node == machine.hostname)
+    )
+
+
+@needs_idle_machine
+def test_writes_resume_within_30_s_of_a_power_cut_and_5_s_of_a_switchover():
+    chance = random.Random(SEED)
+    with run_ledger() as ledger:
+        switchovers_s = [round(measure_switchover_s(ledger), 2) for _ in range(5)]
+        power_cuts_s = [round(run_round(ledger, "power-cut", chance), 2) for _ in range(5)]
+    print(f"switchovers: {switchovers_s} s; power cuts: {power_cuts_s} s")
+    assert max(switchovers_s) <= 5
+    assert max(power_cuts_s) <= 30
+
+
+@needs_idle_machine
+def test_load_of_40_causes_no_failover():
+    with run_ledger() as ledger:
+        ledger.settle()
+        timeline, start_s = ledger.wait_for_writes().timeline, time.monotonic()
+        with ExitStack() as stack:
+            for _ in range(_LOAD):
+                # In one session, the kernel could schedule all of them as a single process.
+                process = subprocess.Popen(
+                    ["sh", "-c", "while :; do :; done"], start_new_session=True
+                )
+                stack.callback(stack.enter_context(process).kill)
+            time.sleep(_LOAD_S)
+            print(f"load {os.getloadavg()[0]:.0f}: {len(ledger.list_acks(start_s))} commits")
+            ledger.wait_for_writes()
+        ledger.settle()
+        assert {ack.timeline for ack in ledger.list_acks(start_s)} == {timeline}

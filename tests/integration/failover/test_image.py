@@ -1,0 +1,99 @@
+"""The member's image, built with real downloads on Debian's PostgreSQL."""
+
+import shutil
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.integration.failover.group import SLOTS, TIMEOUT_S, prepare_group
+from tests.integration.failover.images import CONTEXT, make_etcd
+from tests.integration.node.conftest import new_node, with_busybox
+from tests.integration.node.debian import build, minimal_system
+from tests.integration.node.images import BUSYBOX, docker_archive
+from tests.manual.conftest import needs_hosts
+from tests.suite.namespaces import machine_network
+from tests.support.waiting import wait_until
+
+pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(1800)]
+
+_ENTRYPOINTS = Path(__file__).parents[1] / "application/entrypoints"
+# As the official image does from version 18, it has the data in a subfolder of the volume.
+_BASE = """
+FROM debian:local
+RUN mkdir /etc/postgresql-common && cd /etc/postgresql-common \\
+    && echo 'create_main_cluster = false' >createcluster.conf && apt-get update -q \\
+    && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends postgresql-{major}
+COPY docker-entrypoint.sh busybox /usr/local/bin/
+COPY ca-certificates.crt /
+ENV PIP_CERT=/ca-certificates.crt PGDATA=/var/lib/postgresql/{major}/docker
+ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/usr/lib/postgresql/{major}/bin
+VOLUME /var/lib/postgresql
+STOPSIGNAL SIGINT
+ENTRYPOINT ["docker-entrypoint.sh"]
+CMD ["postgres"]
+"""
+
+
+@pytest.fixture(scope="module")
+def builder():
+    with machine_network():
+        stack = ExitStack()
+        node = stack.enter_context(with_busybox(new_node()))
+    try:
+        node.docker("load", stdin=docker_archive([make_etcd()]))
+        yield node
+    finally:
+        with machine_network():
+            stack.close()
+
+
+def build_member(builder, release, major, folder):
+    """Build `postgres:17` as Debian's PostgreSQL, and `prepared` on it."""
+    system = minimal_system(release, "ca-certificates")
+    builder.docker("import", str(system), "debian:local", timeout_s=TIMEOUT_S)
+    scripts = (_ENTRYPOINTS / name for name in ("functions.sh", "postgres.sh"))
+    (folder / "docker-entrypoint.sh").touch(0o755)
+    (folder / "docker-entrypoint.sh").write_text("".join(path.read_text() for path in scripts))
+    shutil.copy(BUSYBOX, folder)
+    shutil.copy("/etc/ssl/certs/ca-certificates.crt", folder)
+    (folder / "Dockerfile").write_text(_BASE.format(major=major))
+    build(builder, "postgres:17", str(folder))
+    build(builder, "prepared", str(CONTEXT))
+
+
+def test_image_without_postgresql_is_refused(builder):
+    flags = ("--build-arg=BASE=busybox", str(CONTEXT))
+
+    result = builder.docker("build", *flags, environment={"DOCKER_BUILDKIT": "0"}, check=False)
+
+    assert result.returncode != 0
+    assert "cannot fail over: it has no docker-entrypoint.sh" in result.stdout + result.stderr
+
+
+@pytest.mark.parametrize(
+    ("release", "major"), [("trixie", 17), pytest.param("bookworm", 15, marks=pytest.mark.soak)]
+)
+def test_image_prepared_with_internet_fails_over_on_nodes_without(
+    builder, release, major, tmp_path
+):
+    build_member(builder, release, major, tmp_path)
+    archive = tmp_path / "prepared.tar"
+    builder.docker("save", "-o", str(archive), "prepared", *make_etcd().tags, timeout_s=TIMEOUT_S)
+
+    with prepare_group(archive=archive.read_bytes()) as group:
+        archive.unlink()
+        group.service["build"]["args"]["BASE"] = "prepared"
+        group.service["volumes"][0] = "pgdata:/var/lib/postgresql"
+        group.deploy()
+        former, *others = group.wait_until_whole()
+        group.query(former, "CREATE TABLE notes AS SELECT 'kept'")
+
+        group.homes[former].kill_processes()
+        wait_until(
+            lambda: "primary" in group.read_roles(others[0]).values(), "a failover", TIMEOUT_S
+        )
+        group.homes[former].start()
+
+        group.wait_until_whole()
+        assert [group.query(slot, "TABLE notes") for slot in SLOTS] == [["kept"]] * 3
