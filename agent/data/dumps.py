@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from pathlib import Path
 from typing import BinaryIO
@@ -25,7 +26,8 @@ async def stage_dump(env: DataEnv, step: StageDump, progress: StepProgress) -> S
         async def write(data: bytes) -> None:
             progress.done_bytes += await finish_in_thread(file.write, data)
 
-        async with run_hooks(env, step) as commands:
+        lock = env.dump_locks.setdefault(step.ContainerID, asyncio.Lock())
+        async with lock, run_hooks(env, step) as commands:
             await stop_at_reserve(env, name, commands.dump(step.Dump, write))
         await finish_in_thread(file.flush)
     if not progress.done_bytes:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 from agent.data.sandbox.process import VolumeMount
 from engine.containers.env import ContainersEnv
@@ -18,6 +19,10 @@ class DataEnv:
 
     containers: ContainersEnv
     hooks_recovered: asyncio.Event = field(default_factory=asyncio.Event, kw_only=True)
+    dump_locks: WeakValueDictionary[str, asyncio.Lock] = field(
+        default_factory=WeakValueDictionary, kw_only=True
+    )
+    """By container id; each is held during a dump for a standby copy, with its hooks."""
 
     @property
     def volumes(self) -> VolumesEnv:

@@ -29,7 +29,8 @@ services:
     volumes: ["rows:/data"]
     deploy:
       labels:
-        skep.backup.dump: tr a-z A-Z </data/row
+        skep.backup.before: cp /data/row /frozen
+        skep.backup.dump: tr a-z A-Z </frozen
         skep.backup.load: cat >/data/row
 volumes:
   rows:

@@ -89,8 +89,8 @@ def explain_no_copy(state: State, slots: Sequence[VolumeConsumer], volume: str, 
     if needs_one_moment(state, slots, volume, owner) and not (settings.dump and settings.load):
         return (
             "a copy of its files is not from one moment, which a database or a volume with a "
-            f"backup's stop or hooks needs: give it a dump, with {DATABASE} or with {BACKUP_DUMP} "
-            f"and {BACKUP_LOAD}, or remove the label {STANDBY_INTERVAL}"
+            f"backup's stop or hooks needs: give it a dump and no stop, with {DATABASE} or with "
+            f"{BACKUP_DUMP} and {BACKUP_LOAD}, or remove the label {STANDBY_INTERVAL}"
         )
     return ""
 

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
+from tests.sim.cluster.gallery import Gallery
 from skep.process.tasks import wait_first
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import wait_converged
@@ -77,6 +78,9 @@ class Schedule:
             await Ledger(self._cluster, self._oracle, self._faults or [*FAULTS]).run_episode()
         else:
             await self._survive_short_cut()
+        elif self._cluster.world.seed % 4 == 3:
+            self._trace.add("schedule", "takeovers")
+            await Gallery(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()

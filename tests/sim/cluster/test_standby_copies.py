@@ -79,6 +79,24 @@ async def test_uploads_to_a_node_that_was_cut_off_are_kept_and_counted(cluster):
 
 
 @simulated(1, 2)
+async def test_takeover_is_called_off_if_the_home_returns_before_the_switch(cluster):
+    gallery = await install_on_worker(cluster)
+    holder, home = await gallery.wait_copied(), gallery.home
+    store = cluster.leader.manager.components.store
+    home.power_off()
+    assert await wait_until(lambda: len(store.view().volume_operations), 30, 0.01)
+
+    home.power_on()
+    await FAULTS["hung disk"](cluster, holder, 6)
+    await asyncio.sleep(30)
+
+    [restore] = await cluster.request("GET", "/cluster/volume-operations")
+    assert f"{home.name} has come back" in restore["Message"]
+    assert (gallery.home, await gallery.wait_copied()) == (home, holder)
+    await gallery.check_uploads()
+
+
+@simulated(1, 2)
 async def test_no_takeover_while_the_containers_serve_without_their_daemon(cluster):
     gallery = await install_on_worker(cluster)
     running = cluster.list_running(GALLERY)

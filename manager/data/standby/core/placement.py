@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -15,12 +16,16 @@ from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.standby_copy import CopiedVolume, StandbyCopy
+from manager.state.objects.volume_operation import Cleanup
 from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import has_session, is_up
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.volume_ids import list_volume_claims, list_volume_operations
 from skep.api.errors import Conflict
 from skep.api.types.nodes import NodeState
+
+_MAX_REJECTIONS: Final = 3
+"""If passes fail on this many nodes, the cause is probably at the home."""
 
 
 class CopyPlacement(Struct, frozen=True, kw_only=True):
@@ -106,7 +111,20 @@ def choose_copy_node(state: State, plan: StandbyPlan, nodes: Sequence[Node]) -> 
     permitted = [node for node in capable if _may_hold(state, plan.volumes, node)]
     if capable and not permitted:
         raise Conflict("the volume's scope permits no other node")
-    return choose_node(state, demand, permitted)
+    settled = [node for node in permitted if not _has_old_data(state, plan, node)]
+    if permitted and not settled:
+        raise Conflict(f"{permitted[0].display_name} has yet to set its old data aside")
+    return choose_node(state, demand, settled)
+
+
+def _has_old_data(state: State, plan: StandbyPlan, node: Node) -> bool:
+    """Return whether a node has returned with a volume that a takeover there would replace."""
+    return is_up(node) and any(
+        Cleanup(node_id=node.id, volume=volume.name) in operation.cleanups
+        for volume in plan.volumes
+        for operation in list_volume_operations(state, volume.name, volume.owner)
+        if operation.source_node_id == node.id
+    )
 
 
 def _propose_copy(state: State, plan: StandbyPlan) -> list[StandbyCopy]:
@@ -114,15 +132,10 @@ def _propose_copy(state: State, plan: StandbyPlan) -> list[StandbyCopy]:
     home = state.nodes.get(plan.group.node_id)
     if home is None or not has_session(home):
         return []
-    excluded_ids = {copy.node_id for copy in _list_matching(state, plan)}
-    # A node that has returned first sets its old data aside, or a takeover would replace that.
-    excluded_ids |= {
-        cleanup.node_id
-        for volume in plan.volumes
-        for operation in list_volume_operations(state, volume.name, volume.owner)
-        for cleanup in operation.cleanups
-        if cleanup.volume
-    }
+    copies = _list_matching(state, plan)
+    if sum(copy.is_rejected for copy in copies) >= _MAX_REJECTIONS:
+        return []
+    excluded_ids = {copy.node_id for copy in copies}
     nodes = [node for node in state.nodes if node.id not in excluded_ids and has_session(node)]
     try:
         node = choose_copy_node(state, plan, nodes)

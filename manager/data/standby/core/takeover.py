@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.data.core.standby_plans import StandbyPlan, list_standby_plans
-from manager.data.operations.core.machine import build_kept_name
+from manager.data.operations.core.machine import build_kept_name, find_conflict
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.progress import get_restore, update_volume
 from manager.data.restores.core.recovery import GroupRequest, plan_group
@@ -29,7 +29,11 @@ from manager.state.queries.volume_ids import (
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.errors import Conflict
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.volume_operations import VolumeOperationPhase, select_last_lines
+from skep.api.types.volume_operations import (
+    VolumeOperationKind,
+    VolumeOperationPhase,
+    select_last_lines,
+)
 from skep.api.types.volume_steps import LeftFiles
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -58,6 +62,11 @@ def explain_delay(state: State, plan: StandbyPlan, now_ns: int) -> str:
     if home and home.stop_announced_ns and now_ns - home.stop_announced_ns < RESTART_WAIT_NS:
         minutes = RESTART_WAIT_NS // MINUTE_NS
         return f"{home.display_name} has announced its stop, and has {minutes} minutes to return"
+    restore = VolumeOperation(
+        id="", kind=VolumeOperationKind.RESTORE, owner=plan.owner, volumes=plan.names
+    )
+    if other := find_conflict(state, restore):
+        return f"it waits for the {other.title}"
     return _explain_failed_attempts(state, plan, now_ns)
 
 

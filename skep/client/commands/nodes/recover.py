@@ -45,14 +45,15 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         dest="use_copies",
         action="store_const",
         const=True,
-        help="take the copy that a move has left on another node, if it is newer than the backups",
+        help="take the copy that a move has left on another node, if it is newer than the backups; "
+        "take a standby copy even if a newer backup is unreadable or in doubt",
     )
     source.add_argument(
         "--from-backups",
         dest="use_copies",
         action="store_const",
         const=False,
-        help="take the backups, even if a move has left a newer copy, their data was replaced "
+        help="take the backups, even if there is a newer copy, their data was replaced "
         "or given up, or they have shrunk or failed a trial",
     )
     parser.add_argument(
@@ -145,9 +146,10 @@ def _start(args: argparse.Namespace, api: ApiClient) -> RecoveryPlan:
 
 
 RECOVER = Command(
-    description="Restore all volumes of a lost node on other nodes, from their newest backups, and "
-    "start their services there. Prints how old each volume's data is. A service whose data has no "
-    "backup is not started, and the command then exits with 1. It can be repeated at any time.\n\n"
+    description="Restore all volumes of a lost node on other nodes, from their newest backups or "
+    "standby copies, and start their services there. Prints how old each volume's data is. A "
+    "service whose data has neither is not started, and the command then exits with 1. It can be "
+    "repeated at any time.\n\n"
     "A member of a replication group gets empty volumes on a free node, and clones from the "
     "other members.\n\n"
     "If the node returns, its old tasks stop, and its volumes are kept as copies.",

@@ -7,16 +7,18 @@ from manager.access.core.view import ScopedView
 from manager.data.core.standby_plans import list_standby_plans
 from manager.data.restores.core.standby import list_usable_copies
 from manager.data.standby.core.findings import check_standby_copies
-from manager.data.standby.core.passes import record_pass
+from manager.data.standby.core.passes import explain_pause, record_pass
 from manager.data.standby.core.placement import store_placement
 from manager.services.create import create_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.ids import new_object_id
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.process.times import MINUTE_NS, SECOND_NS
+from tests.stateful.cluster import NODES
 from tests.unit.manager.data.restores.conftest import world
 from tests.unit.manager.data.restores.world import DUMP_LABELS
 from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import stack
 
 __all__ = ["world"]
@@ -137,3 +139,30 @@ def test_release_of_a_lost_volume_outdates_its_copy(world):
     world.release("shop_data")
 
     assert world.view.standby_copies.require(copy.id).is_outdated
+
+
+def test_dump_gives_way_to_the_job_of_a_deploy(world):
+    database = app("db", volume(STANDBY), labels=DUMP_LABELS)
+    world.run(database)
+    [copy], [plan] = place(world), list_standby_plans(world.view)
+    world.start(stack(database, app("migrate", mode=job(1))))
+
+    reasons = set()
+    for _ in range(100):
+        reasons.add(explain_pause(world.view, plan, copy.id))
+        world.wait(0.1)
+
+    assert reasons == {"", "it waits for the jobs of a deploy"}
+
+
+def test_node_of_an_older_release_gets_no_copy(world):
+    home = world.run(app("web", volume(STANDBY)))
+
+    def downgrade(node):
+        engine = replace(node.description.Engine, Plugins=node.description.Engine.Plugins[:-1])
+        return replace(node, description=replace(node.description, Engine=engine))
+
+    for node_id in {*NODES} - {home}:
+        world.call(world.leader.change_node(node_id, downgrade))
+
+    assert (place(world), list_reasons(world)) == ([], ["standby-missing"])
