@@ -165,6 +165,7 @@ nav:
           - reference/failover.md
           - reference/postgres-members.md
           - reference/replication.md
+          - reference/switchovers.md
           - reference/member-data.md
           - reference/standby-copies.md
           - reference/cluster-volumes.md

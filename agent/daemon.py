@@ -185,9 +185,7 @@ async def _serve(
         _sync_node_description(swarm)
         log_keeper.request_trim()
     notify("STOPPING=1")
-    if await should_stop_containers(config.settings.exec_root):
-        live_settings.current = replace(live_settings.current, live_restore=False)
-    log.info("daemon.stopping", containers_stop=not live_settings.current.live_restore)
+    await _prepare_stop(swarm, live_settings)
     await metrics_server.stop(_STREAM_GRACE_S)
     await cancel(api_port)
     await server.stop(_STREAM_GRACE_S)
@@ -198,6 +196,15 @@ async def _serve(
     log.info("daemon.stopped")
     if isinstance(event, SkepError):
         raise event  # systemd starts a daemon again only after a failure
+
+
+async def _prepare_stop(swarm: swarm_wiring.SwarmWiring, settings: LiveSettings) -> None:
+    """Decide whether the containers stop too, and prepare that while the API still serves."""
+    if await should_stop_containers(settings.current.exec_root):
+        settings.current = replace(settings.current, live_restore=False)
+    log.info("daemon.stopping", containers_stop=not settings.current.live_restore)
+    if not settings.current.live_restore and swarm.membership.node is not None:
+        await swarm.membership.node.prepare_shutdown()
 
 
 async def _wait_for_event(

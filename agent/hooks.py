@@ -50,6 +50,7 @@ class Hooks:
     describe:        adds to the node's description.
     get_error:       returns the disk fault for which the node takes no tasks, or "".
     wait_for_networks:  waits until containers can attach to the swarm's networks.
+    before_shutdown:  runs in the session, before a daemon stops together with its containers.
     has_host_state:  returns whether even a failed join has changed the host, so that it must leave.
     """
 
@@ -63,6 +64,7 @@ class Hooks:
     describe: Callable[[NodeDescription], Awaitable[NodeDescription]] = _keep
     get_error: Callable[[], str] = str
     wait_for_networks: Callable[[], Awaitable[None]] = _do_nothing
+    before_shutdown: Callable[[Link], Awaitable[None]] = _do_nothing
     has_host_state: Callable[[], bool] = bool
 
     def with_loops(self, loops: Loops) -> Hooks:

@@ -35,6 +35,7 @@ from manager.secrets import feature as secrets
 from manager.services import feature as services
 from manager.stacks import feature as stacks
 from manager.swarm import feature as swarm
+from manager.switchovers import feature as switchovers
 from manager.tasks import feature as tasks
 from manager.trust import feature as trust
 from manager.tunnel import feature as tunnel
@@ -76,6 +77,7 @@ FEATURES: Final[Sequence[ManagerFeature[AllFeaturesEnv]]] = (
     gateway.FEATURE,
     images.FEATURE,
     data.FEATURE,
+    switchovers.FEATURE,
     secrets.FEATURE,
     health.FEATURE,
     orchestrator.FEATURE,

@@ -47,6 +47,9 @@ HEARTBEAT = Call(
 PING = Call("Dispatcher/Ping", dispatcher.PingRequest, _EMPTY, since="0.4.0", timeout_s=_LONG_S)
 PAUSE = Call("Dispatcher/Pause", dispatcher.PauseRequest, _EMPTY, timeout_s=3.0)
 LEAVE = Call("Dispatcher/Leave", dispatcher.NodeLeaveRequest, _EMPTY, since="0.4.0", timeout_s=5.0)
+SWITCH_OVER = Call(
+    "Dispatcher/SwitchOver", dispatcher.SwitchOverRequest, _EMPTY, since="0.5.0", timeout_s=20.0
+)
 REPORT_HEALTH = Call(
     "Dispatcher/ReportHealth", dispatcher.ReportHealthRequest, dispatcher.ReportHealthResponse,
     since="0.4.0", max_request_bytes=node_health.MAX_REPORT_BYTES,

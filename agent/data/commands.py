@@ -19,7 +19,7 @@ from skep.api.ids import new_id
 from skep.api.recipes.recipe import WARNING_PREFIX
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.volume_operations import select_last_lines
-from skep.api.types.volume_steps import FlushTask, StepDone
+from skep.api.types.volume_steps import SWITCHOVER_TIMEOUT_S, FlushTask, RunSwitchover, StepDone
 from skep.process.tasks import run_to_completion
 
 HOOK_TIMEOUT_S: Final = 600.0
@@ -47,6 +47,7 @@ class ShellCommand:
     timeout_s:  the limit of its run; with `write`, the limit of its silence.
     write:      takes its stdout, which otherwise only explains a failure.
     on_start:   takes its pid.
+    variables:  additions to its environment, as `NAME=VALUE`.
     """
 
     name: str
@@ -54,11 +55,22 @@ class ShellCommand:
     timeout_s: float
     write: Callable[[bytes], Awaitable[None]] | None = None
     on_start: Callable[[int], Awaitable[None]] | None = None
+    variables: Sequence[str] = ()
 
 
 async def flush_task(env: DataEnv, step: FlushTask, _progress: StepProgress) -> StepDone:
     """Run a move's flush command. Errors: CommandFailed."""
     command = ShellCommand("the flush command", step.Command, HOOK_TIMEOUT_S)
+    await run_in_container(env.containers, step.ContainerID, command)
+    return StepDone()
+
+
+async def run_switchover(env: DataEnv, step: RunSwitchover, _progress: StepProgress) -> StepDone:
+    """Run a replication group's switchover command. Errors: CommandFailed."""
+    variables = f"SKEP_CANDIDATE={step.Candidate}", f"SKEP_CANDIDATE_SLOT={step.CandidateSlot}"
+    command = ShellCommand(
+        "the switchover command", step.Command, SWITCHOVER_TIMEOUT_S, variables=variables
+    )
     await run_in_container(env.containers, step.ContainerID, command)
     return StepDone()
 
@@ -71,7 +83,10 @@ async def run_in_container(
     Errors:  CommandFailed, and those of `write`.
     """
     request = ExecCreateRequest(
-        Cmd=["sh", "-c", command.script], AttachStdout=True, AttachStderr=True
+        Cmd=["sh", "-c", command.script],
+        Env=[*command.variables],
+        AttachStdout=True,
+        AttachStderr=True,
     )
     instance = ExecInstance(id=new_id(), container_id=container_id, request=request)
     output = bytearray()

@@ -27,6 +27,7 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.StageDump: dumps.stage_dump,
     steps.ReadStandbyCopy: read_standby_copy,
     steps.SeedMove: seed_move,
+    steps.RunSwitchover: commands.run_switchover,
     steps.CreateStaging: staging.create_staging,
     steps.DiscardStaging: staging.discard_staging,
     steps.CheckInstall: staging.check_install,

@@ -151,6 +151,11 @@ class ManagerSession:
         self._check_requested = asyncio.Event()
         self._standby = StandbyConnection(self._dial)
 
+    @property
+    def link(self) -> Link | None:
+        """The link of the current session; None without one."""
+        return self._link
+
     def check_description(self) -> None:
         """Check the node's description now, and register again if it has changed."""
         self._check_requested.set()

@@ -137,6 +137,11 @@ class SwarmNode:
         self._task = asyncio.create_task(self._run(mode), name="swarm.node")
         self._task.add_done_callback(self._on_task_done)
 
+    async def prepare_shutdown(self) -> None:
+        """Let the features prepare the stop of the containers; do nothing without a session."""
+        if self._session is not None and (link := self._session.link) is not None:
+            await self._features.prepare_shutdown(link)
+
     async def pause(self, *, stops_tasks: bool = False) -> None:
         """Notify the managers that this agent is shutting down, and whether its tasks stop too."""
         if self._session is not None:

@@ -58,6 +58,12 @@ class NodeFeatures:
         for hooks in self._features:
             await hooks.wait_for_networks()
 
+    async def prepare_shutdown(self, link: Link) -> None:
+        """Prepare the stop of the node's containers."""
+        for hooks in self._features:
+            with self._supervisor.isolate("shutdown"):
+                await hooks.before_shutdown(link)
+
     def start_session(self, link: Link) -> list[Awaitable[object]]:
         """Return the work of a new session. Only that of vital loops ever ends."""
         loops = merge_loops(hooks.session_loops(link) for hooks in self._features)

@@ -7,6 +7,8 @@ import os
 from functools import cache, partial
 from typing import Final
 
+import structlog
+
 from agent.databases.scripts import run_script
 from agent.executor.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
@@ -15,6 +17,7 @@ from agent.health.tasks import check_disconnected_tasks
 from agent.hooks import HeartbeatHooks, Hooks
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.pull import PeerPuller
+from agent.link.link import Link
 from agent.overlay.sync import OverlaySync
 from agent.readiness.probes import EngineProbes
 from agent.replication.monitor import ReplicationEnv
@@ -30,8 +33,14 @@ from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
+from protos import calls
+from protos.skep.v1.dispatcher_pb2 import SwitchOverRequest
+from skep.api.errors import SkepError
+from skep.api.labels.replication import has_role_probe
 from skep.api.types.node_health import NodeProblem
 from skep.api.writer_index import WriterIndex
+
+log = structlog.get_logger(__name__)
 
 
 def build_hooks(worker: TaskWorker) -> Hooks:
@@ -43,7 +52,17 @@ def build_hooks(worker: TaskWorker) -> Hooks:
         session_loops=worker.list_session_loops,
         heartbeat=HeartbeatHooks("lag reports", fill=worker.fill_heartbeat),
         get_error=lambda: worker.error_message,
+        before_shutdown=partial(_switch_over, worker),
     )
+
+
+async def _switch_over(worker: TaskWorker, link: Link) -> None:
+    """Ask the leader to move the primaries of replication groups to other nodes."""
+    if any(has_role_probe(running.task.ServiceLabels) for running in worker.list_running_tasks()):
+        try:
+            await link.call(calls.SWITCH_OVER, SwitchOverRequest())
+        except SkepError as error:
+            log.warning("switchover.not_confirmed", error=error.message)
 
 
 def add_health_sources(health: HealthMonitor, worker: TaskWorker, writers: WriterIndex) -> None:

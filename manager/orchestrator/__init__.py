@@ -7,5 +7,6 @@ task_reaper.py          deletes terminated tasks
 constraint_enforcer.py  stops tasks on nodes that no longer satisfy their constraints
 orphans.py              marks the tasks of lost nodes as orphaned
 drain/                  moves a node's tasks away
+groups/                 orders the planned stops of the members of replication groups
 claims/  data_loss/     pin tasks to the node with their data; warn if data may be left behind
 """

@@ -27,7 +27,7 @@ from manager.orchestrator.core.slot_index import SlotIndex
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.updater import is_updating
 from manager.orchestrator.core.view import ServiceView
-from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
+from manager.orchestrator.drain.core.lifecycle import are_members_forced, is_moving_tasks
 from manager.orchestrator.service_views import (
     build_service_view,
     find_stable_service,
@@ -60,6 +60,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import has_disk_fault, is_silent, is_temporarily_down, is_up
+from manager.state.queries.replication import has_group
 from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
@@ -67,6 +68,7 @@ from skep.api.ids import new_object_id
 from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.services import REBALANCE
 from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice, split_into_batches
 from skep.process.times import SECOND_NS
@@ -141,7 +143,7 @@ class OrchestrateLoop:
                 self._on_node_event(event.action, event.old, node)
             case Claim() as claim:  # moving or releasing a claim may have stopped its tasks
                 self._enqueue_consumers([claim])
-            case VolumeOperation(holds_claims=True, claim_ids=ids):  # it has stopped their tasks
+            case VolumeOperation(claim_ids=ids) as operation if _affects_tasks(operation):
                 self._enqueue_consumers(filter(None, map(self._store.view().claims.get, ids)))
             case AccessSettings():  # a scope's set of nodes may have changed
                 self._enqueue(self._node_dependent_ids)
@@ -251,6 +253,8 @@ class OrchestrateLoop:
             self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / SECOND_NS)
         if plan.actions:
             log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
+        if stored is not None and has_group(stored) and plan.actions:
+            return [_build_group_change(stored, view.tasks, plan.actions)]
         return [
             _build_actions_change(service_id, stored, chunk)
             for chunk in split_into_batches(plan.actions, _ACTIONS_PER_CHANGE)
@@ -280,7 +284,7 @@ class OrchestrateLoop:
             t.replaced_task_id for t, _ in nodes if t.desired_state is TaskState.READY
         )
         is_waiting = is_stranded or is_replacing or view.unmet_dependencies or is_updating(service)
-        if is_waiting or view.should_rebalance or is_global(service):
+        if is_waiting or view.should_rebalance or is_global(service) or has_group(service):
             self._node_dependent_ids.add(service.id)
         if any(is_moving_tasks(node) for _, node in nodes):
             self._draining_service_ids.add(service.id)
@@ -356,9 +360,15 @@ def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
         and old.is_silent is new.is_silent
         and old.spec == new.spec
         and is_moving_tasks(old) is is_moving_tasks(new)
+        and are_members_forced(old) is are_members_forced(new)
         and old.role is new.role
         and old.description == new.description
     )
+
+
+def _affects_tasks(operation: VolumeOperation) -> bool:
+    """Return whether an operation has stopped its tasks, or may need a switchover to do so."""
+    return operation.holds_claims or operation.kind is VolumeOperationKind.MOVE
 
 
 def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
@@ -377,6 +387,27 @@ def _build_actions_change(
 
     def change(tx: Transaction) -> None:
         if _is_unchanged(planned_service, tx.services.get(service_id)):
+            apply_actions(tx, actions)
+
+    return change
+
+
+def _build_group_change(
+    planned_service: Service, planned_tasks: Sequence[Task], actions: Sequence[Action]
+) -> _Change:
+    """Return a change that applies a replication group's plan, unless a member has changed since.
+
+    A volume move, for example, may have stopped another member.
+    """
+
+    def change(tx: Transaction) -> None:
+        service = tx.services.get(planned_service.id)
+        if (
+            service is not None
+            and _is_unchanged(planned_service, service)
+            and service.group == planned_service.group
+            and all(tx.tasks.get(task.id) == task for task in planned_tasks)
+        ):
             apply_actions(tx, actions)
 
     return change

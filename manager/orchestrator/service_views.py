@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from manager.orchestrator.claims.core.consumers import has_claims
+from manager.orchestrator.claims.core.consumers import has_claims, list_task_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.claims.core.same_node import is_member, list_member_claims, list_members
@@ -25,6 +25,8 @@ from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.stand_ins import allows_stand_ins
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
+from manager.orchestrator.groups.core.group import read_group
+from manager.orchestrator.groups.core.scaling import explain_dissolution_wait
 from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows, View
@@ -36,14 +38,17 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.replication import has_group, is_group_task
 from manager.state.queries.rollouts import active_rollout, is_latest_update, stable_service
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.stacks import has_stack_default
-from manager.state.queries.task_state import is_refused_by_scheduler
+from manager.state.queries.task_state import is_refused_by_scheduler, keeps_running
+from manager.state.queries.volume_operations import list_claim_operations
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.behavior_changes.v0_5 import STAND_INS
 from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
+from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""
@@ -75,6 +80,9 @@ def build_service_view(
     held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
     if earlier_attempt := describe_earlier_attempt(view, service):
         held_versions = frozenset(task.spec_version for task in tasks)
+    dissolution = service.group and explain_dissolution_wait(read_group(view, service, 0))
+    if dissolution:
+        held_versions = frozenset(task.spec_version for task in tasks if not is_group_task(task))
     uses_new_defaults = has_stack_default(view, service.spec, SAFE_UPDATES)
     uses_safe_updates = uses_new_defaults or is_rolling_back_immediately(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
@@ -86,7 +94,7 @@ def build_service_view(
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
-        unmet_dependencies=earlier_attempt or wait.reason,
+        unmet_dependencies=earlier_attempt or wait.reason or dissolution or "",
         waits_for_down_node=wait.is_for_node,
         held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
@@ -109,6 +117,8 @@ def build_service_view(
         and all(allows_stand_ins(version.spec) for version in (service, stable) if version),
         is_exclusive_job=is_exclusive_job(view, service),
         waits_for_attempt=bool(earlier_attempt),
+        moving_task_ids=frozenset(t.id for t in tasks if service.group and _is_moving(view, t)),
+        waits_only_for_group=bool(dissolution) and not wait.reason,
         omitted=omitted,
     )
 
@@ -117,6 +127,16 @@ def _follows_claims(view: View, service: Service) -> bool:
     """Return whether `skep.same-node` ties a service to the data of other services."""
     members = list_members(view, get_owner(service)) if is_member(service.spec) else []
     return bool(members and list_member_claims(view, members))
+
+
+def _is_moving(view: View, task: Task) -> bool:
+    """Return whether a move of a task's data has begun, and has yet to stop the task."""
+    return any(
+        operation.kind is VolumeOperationKind.MOVE
+        and operation.phase is VolumeOperationPhase.PREPARING
+        for claim in (list_task_claims(view, task) if keeps_running(task) else ())
+        for operation in list_claim_operations(view, claim)
+    )
 
 
 def _is_pinned(view: View, task: Task) -> bool:
@@ -164,6 +184,7 @@ def may_omit_slots(view: View, service: Service) -> bool:
         return not rollout.is_global
     return not (
         service.job is not None
+        or has_group(service)
         or get_abort_time_ns(view, service)
         or (is_global(service) and find_scope(view, service) is not None)
         or (should_rebalance(view, service) and not is_global(service))

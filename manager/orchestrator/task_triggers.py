@@ -11,6 +11,7 @@ from manager.state.core.command import Action as StoreAction
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.replication import has_group
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.services import UpdateState
@@ -39,8 +40,10 @@ class TaskTriggers:
         """
         old, task = event.old, event.object
         if event.action is StoreAction.REMOVE:
-            return self._was_last_task(task)
-        if old is not None and (_has_reload_result(old, task) or _is_stopped_member(old, task)):
+            return self._has_group(task) or self._was_last_task(task)
+        if self._has_group(task) or (
+            old is not None and (_has_reload_result(old, task) or _is_stopped_member(old, task))
+        ):
             return True
         state = task.status.State
         has_new_state = state is not (TaskState.NEW if old is None else old.status.State)
@@ -54,6 +57,11 @@ class TaskTriggers:
         if has_new_error and state <= TaskState.ASSIGNED and self._is_updating(task.service_id):
             return True  # the update may have become blocked, or unblocked
         return has_new_state and self._is_new_state_relevant(task)
+
+    def _has_group(self, task: Task) -> bool:
+        """Return whether a task belongs to a replication group, where every change matters."""
+        service = self._view.services.get(task.service_id)
+        return service is not None and has_group(service)
 
     def _is_new_state_relevant(self, task: Task) -> bool:
         state = task.status.State

@@ -73,6 +73,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import get_level, is_change_disabled
+from manager.state.queries.replication import has_group
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.secret_versions import describe_older_versions
@@ -92,7 +93,7 @@ from skep.api.cluster_errors import (
     StaleVersion,
 )
 from skep.api.labels.check import normalize_labels
-from skep.api.labels.table.rollouts import AUTO_ROLLBACK
+from skep.api.labels.table.rollouts import AUTO_ROLLBACK, ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.services import (
     ServiceMode,
@@ -239,6 +240,10 @@ def store_update(
 def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> list[str]:
     """Reject a spec that cannot replace a service's spec in this cluster; return warnings."""
     _check_immutable_fields(service.spec, spec)
+    if has_group(service) and ROLLOUT_STRATEGY.read(spec.Labels) is not Strategy.ROLLING:
+        raise ROLLOUT_STRATEGY.error(
+            "the service still runs as a replication group; end that with a rolling update first"
+        )
     check_references(tx, spec)
     reject_revoked_variables(tx, get_owner(service), spec, service.spec)
     check_ports(tx, spec, service.id)

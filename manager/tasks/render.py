@@ -15,7 +15,11 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task as StoredTask
 from manager.state.queries.cluster_network import find_network, network_to_api
 from manager.state.queries.node_status import is_disconnected, is_temporarily_down, is_unreachable
-from manager.state.queries.replication import get_replication_status
+from manager.state.queries.replication import (
+    find_wait_to_stop,
+    get_replication_status,
+    is_group_task,
+)
 from manager.state.queries.targets import gets_traffic
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.cluster_networks import NetworkAttachment
@@ -82,6 +86,7 @@ def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
             and (
                 _describe_lost_session(node)
                 or get_reload_error(task)
+                or _describe_held_stop(view, task)
                 or describe_task_problem(view, task.spec)
             )
         )
@@ -103,6 +108,11 @@ def _explain_stuck(view: View, task: StoredTask) -> str:
             f", and the task shares a network with {pinned_peer.slot_name}, which cannot leave it"
         )
     return ", and the task fits no other node"
+
+
+def _describe_held_stop(view: View, task: StoredTask) -> str:
+    wait = is_group_task(task) and find_wait_to_stop(view.services.get(task.service_id), task.id)
+    return wait.reason if wait and wait.is_stuck else ""
 
 
 def _describe_lost_session(node: Node | None) -> str:

@@ -11,6 +11,7 @@ from manager.data.moves.core.drains import settle_drains
 from manager.data.moves.core.plan import check_move, explain_queue, list_flush_commands
 from manager.data.operations.cleanups import describe_kept_copy
 from manager.data.operations.core.machine import advise_return, build_kept_name
+from manager.data.operations.core.tasks import explain_needed_member
 from manager.data.operations.driver import Driver, OperationRun
 from manager.data.operations.steps import StepFailed
 from manager.dispatcher.core.member_names import get_container_id
@@ -39,6 +40,7 @@ _SHORT_PASS_S: Final = 1.0
 _MIN_GAIN: Final = 0.7
 """Another live pass is worth its time only if the last one took at most this share of its own."""
 _QUEUE_TIMEOUT_S: Final = 24 * 3600.0
+_GROUP_TIMEOUT_S: Final = 3600.0
 
 
 class MoveDriver(Driver):
@@ -48,6 +50,10 @@ class MoveDriver(Driver):
         """Copy until a pass is short, or no shorter than the one before."""
         await run.wait_while(lambda view: explain_queue(view, run.operation), _QUEUE_TIMEOUT_S)
         await _seed_from_standby_copies(run)
+        await run.wait_while(
+            lambda view: explain_needed_member(view, run.operation, run.store.now_ns()),
+            _GROUP_TIMEOUT_S,
+        )
         previous_s, may_flush = float("inf"), True
         for number in range(_MAX_LIVE_PASSES):
             may_flush = may_flush and await _flush(run)

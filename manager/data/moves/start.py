@@ -40,7 +40,14 @@ async def move_volumes(env: ClusterEnv, request: MoveRequest) -> list[VolumeOper
         source_ids = [resolve(NODES, tx.nodes, ref).id for ref in request.FromNodes]
         locations = [locate_data(tx, name, env.rights) for name in request.Volumes]
         locations += [at for id_ in source_ids for at in list_node_data(tx, id_, env.rights)]
-        moves = start_moves(tx, locations, target, new_object_id, source_ids)
+        moves = start_moves(
+            tx,
+            locations,
+            target,
+            new_object_id,
+            source_ids,
+            may_leave_members=request.Drain is not None,
+        )
         if request.Drain is not None:
             moves = add_drains(tx, moves, dict.fromkeys(source_ids, request.Drain))
         return [render_operation(tx, move) for move in moves]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from manager.state.objects.group import GroupRecord
 from manager.state.objects.task import Task
 from skep.api.types.services import UpdateStatus
 from skep.api.types.tasks import TaskSpec, TaskState
@@ -81,6 +82,13 @@ class RecordRelease(Struct, frozen=True):
     release: str
 
 
+class RecordGroup(Struct, frozen=True):
+    """Store or delete the record of a replication group."""
+
+    service_id: str
+    record: GroupRecord | None
+
+
 Action = (
     CreateTask
     | SetDesiredState
@@ -92,6 +100,7 @@ Action = (
     | SetUpdateStatus
     | RollBack
     | RecordRelease
+    | RecordGroup
 )
 
 

@@ -16,6 +16,7 @@ from manager.orchestrator.core.actions import (
     CreateTask,
     DeleteService,
     DeleteTask,
+    RecordGroup,
     RecordRelease,
     RejectTask,
     ReloadTask,
@@ -29,7 +30,9 @@ from manager.orchestrator.core.kept_secrets import find_rollback_spec
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.spec_versions import keep_count, next_spec_version
+from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import delete_revisions, record_revision
 from manager.state.queries.task_state import reject_task
@@ -111,7 +114,8 @@ def _reload_task(tx: Transaction, action: ReloadTask) -> None:
 
 
 def _apply_service_action(
-    tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack | RecordRelease
+    tx: Transaction,
+    action: DeleteService | SetUpdateStatus | RollBack | RecordRelease | RecordGroup,
 ) -> None:
     service = tx.services.get(action.service_id)
     if service is None:
@@ -124,6 +128,9 @@ def _apply_service_action(
             tx.services.update(replace(service, update_status=status))
         case RecordRelease(_, release):
             tx.services.update(with_started_release(service, release))
+        case RecordGroup(_, record):
+            if tx.schema >= FIELDS[Service]["group"]:
+                tx.services.update(replace(service, group=record))
         case RollBack(_, status):
             assert service.previous_spec is not None, (
                 "a rollback is planned only with a previous spec"

@@ -22,6 +22,7 @@ from manager.scheduler.core.requirements import Requirements, build_requirements
 from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.group import MemberWait
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -37,6 +38,7 @@ STRANDED_REASON: Final = "all new tasks are on nodes that are cut off from their
 
 _BLOCKED_SEPARATOR: Final = "; blocked: "
 _WAITING_SEPARATOR: Final = "; old tasks keep running: "
+_STEP_SEPARATOR: Final = "; replication group: "
 
 
 def explain_blocked_update(view: View | Transaction, service: Service) -> str:
@@ -163,6 +165,11 @@ def format_wait_reason(slot_name: str, reason: str) -> str:
     return f"{_WAITING_SEPARATOR}{slot_name}: {reason}"
 
 
+def format_member_wait(wait: MemberWait) -> str:
+    """Return the status message suffix for an update that waits for its replication group."""
+    return (_WAITING_SEPARATOR if wait.is_stuck else _STEP_SEPARATOR) + wait.reason
+
+
 def get_blocked_reason(status: UpdateStatus | None) -> str:
     """Return why an update cannot proceed, according to its status; "" if it can."""
     return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]
@@ -176,4 +183,4 @@ def get_wait_reason(status: UpdateStatus | None) -> str:
 def strip_status_reason(status: UpdateStatus) -> UpdateStatus:
     """Return the status with any blocked or wait reason stripped from its message."""
     message = status.Message.partition(_BLOCKED_SEPARATOR)[0].partition(_WAITING_SEPARATOR)[0]
-    return replace(status, Message=message)
+    return replace(status, Message=message.partition(_STEP_SEPARATOR)[0])

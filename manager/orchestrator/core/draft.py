@@ -17,6 +17,7 @@ from manager.orchestrator.core.actions import (
     Action,
     CreateTask,
     ReconcilePlan,
+    RecordGroup,
     ReloadTask,
     SetDesiredState,
 )
@@ -33,6 +34,7 @@ from manager.state.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import CrashCount, Task
 from manager.state.queries.node_status import is_silent, is_up
+from manager.state.queries.replication import is_group_task
 from manager.state.queries.targets import is_target
 from skep.api.types.readiness import ReadinessCheck
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
@@ -72,11 +74,13 @@ class ServiceDraft:
 
     `target_state` is the state that tasks should reach: RUNNING, or COMPLETE for jobs.
     `omitted` summarizes the slots whose tasks are not loaded; a step loads them with `include`.
+    `group` is the planned record of a replication group; None for other services.
     """
 
     def __init__(self, view: ServiceView, now_ns: int, new_id: NewId) -> None:
         self.view = view
         self.now_ns = now_ns
+        self.group = view.service.group
         self.omitted = view.omitted or _NONE_OMITTED
         self.target_state = TaskState.RUNNING if view.service.job is None else TaskState.COMPLETE
         self._target_rank = self.target_state.rank
@@ -214,9 +218,11 @@ class ServiceDraft:
         """Return the service version to use when a task is restarted or rescheduled.
 
         While an update waits for dependencies, the task keeps its own version, so that the old
-        version keeps serving traffic.
+        version keeps serving traffic. So does a member of a replication group, until its turn.
         """
         service = self.service
+        if is_group_task(task) and is_dirty(service, task, self.nodes.get(task.node_id)):
+            return with_task_spec(service, task)
         is_update_held = self.view.unmet_dependencies and service.job is None
         if not is_update_held or self.view.stable is not None or self.is_held(task.spec_version):
             return self.service_for(task)
@@ -374,6 +380,8 @@ class ServiceDraft:
             elif before.desired_state is not task.desired_state:
                 state_changes.append(SetDesiredState(task.id, task.desired_state))
         actions = [*state_changes, *creations, *self._other_actions, *self._reloads]
+        if self.group != self.service.group:
+            actions.append(RecordGroup(self.service.id, self.group))
         return ReconcilePlan(actions, min(self._wake_times_ns, default=0))
 
 

@@ -12,6 +12,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_schedulable
+from manager.state.queries.replication import is_group_task
 from manager.state.queries.task_state import is_active_on_node
 from skep.api.labels.host_access import is_allowed_by, list_privileges
 from skep.api.labels.tasks import get_min_wire_version
@@ -32,7 +33,7 @@ def enforce_constraints(
     Also rejects tasks that a downgraded agent cannot decode, or whose privileges the node no longer
     allows. The service's current constraints apply. If resources are insufficient, the oldest tasks
     keep their reservations. A paused node keeps its tasks; down and drained nodes are handled by
-    restart.py and global_.py.
+    restart.py and global_.py, and misplaced members of replication groups by groups/.
     """
     if not is_schedulable(node):
         return []
@@ -55,7 +56,7 @@ def enforce_constraints(
         reservation = NO_RESERVATION if is_waiting else get_reservation(task.spec)
         if _meets_constraints(node, task, service) and available.can_fit(reservation):
             available.claim(reservation)
-        else:
+        elif not is_group_task(task):
             rejected.append(RejectTask(task.id, CONSTRAINTS_NOT_MET))
     return rejected
 

@@ -23,6 +23,10 @@ from manager.orchestrator.core.stand_ins import start_stand_ins
 from manager.orchestrator.core.updater import advance_update
 from manager.orchestrator.core.view import NewId, ServiceView
 from manager.orchestrator.drain.core.moves import move_drained_tasks
+from manager.orchestrator.groups.core.group import get_planned_group, refresh_record
+from manager.orchestrator.groups.core.scaling import scale_group
+from manager.orchestrator.groups.core.stops import stop_members
+from manager.state.queries.replication import has_group
 
 
 def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
@@ -41,6 +45,8 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     is_global = mode.Global is not None or mode.GlobalJob is not None
     if is_global:
         stop_ineligible_tasks(draft)
+    if has_group(view.service):
+        draft.group = refresh_record(get_planned_group(draft))
     restart_tasks(draft)
     stop_duplicates(draft)
     if is_global and view.rollout is not None and view.stable is not None:
@@ -50,12 +56,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     else:
         _create_missing_tasks(draft)
         _replace_outdated_tasks(draft)
-    if view.service.job is None:
-        replace_tasks_with_expiring_leases(draft)
-    if not is_global and view.service.job is None:
-        move_drained_tasks(draft)
-        start_stand_ins(draft)
-    hand_over(draft)
+    _replace_healthy_tasks(draft)
     start_waiting_tasks(draft)
     if view.is_exclusive_job:
         delete_unstarted_tasks(draft)
@@ -64,13 +65,26 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     return draft.plan()
 
 
+def _replace_healthy_tasks(draft: ServiceDraft) -> None:
+    """Replace the tasks that must go for other reasons than their spec, and finish handovers."""
+    if draft.service.job is None:
+        replace_tasks_with_expiring_leases(draft)
+        if draft.service.spec.Mode.Global is None:
+            move_drained_tasks(draft)
+            start_stand_ins(draft)
+    if draft.group is None:
+        hand_over(draft)
+    else:
+        stop_members(draft)
+
+
 def _replace_outdated_tasks(draft: ServiceDraft) -> None:
     if draft.view.stable is not None:
         roll_out(draft)
         rotate_rollout_tasks(draft)
     elif draft.service.job is None:
         advance_update(draft)
-        if draft.service.spec.Mode.Global is None:
+        if draft.service.spec.Mode.Global is None and draft.group is None:
             rebalance(draft)
     else:
         rotate_job_tasks(draft)
@@ -87,6 +101,8 @@ def _create_missing_tasks(draft: ServiceDraft) -> None:
         reconcile_global_job(draft)
     elif mode.Global is not None:
         add_global_tasks(draft)
+    elif draft.group is not None:
+        scale_group(draft)
     else:
         scale(draft)
 

@@ -27,7 +27,11 @@ from manager.orchestrator.core.failover import (
     may_serve_until_replaced,
 )
 from manager.orchestrator.core.move import is_move_in_progress
-from manager.orchestrator.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
+from manager.orchestrator.drain.core.lifecycle import (
+    is_drain_replacement,
+    may_stay_during_drain,
+    waits_for_group,
+)
 from manager.state.core.service_spec import stop_grace_ns
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -226,7 +230,7 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     node = draft.nodes.get(task.node_id)
     if may_leave_faulty_disk(draft, task) and draft.has_suitable_node:
         return True
-    if may_keep_tasks(node) or may_stay_during_drain(task, node):
+    if may_keep_tasks(node) or may_stay_during_drain(task, node) or waits_for_group(task, node):
         return False
     if may_serve_until_replaced(draft, task) and _is_being_replaced(draft, task):
         return True

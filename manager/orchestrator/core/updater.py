@@ -23,6 +23,7 @@ from manager.orchestrator.core.actions import RollBack, SetUpdateStatus
 from manager.orchestrator.core.blocked_update import (
     explain_stranded,
     format_blocked_reason,
+    format_member_wait,
     format_wait_reason,
     strip_status_reason,
 )
@@ -51,9 +52,11 @@ from manager.orchestrator.core.reload_progress import (
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
+from manager.orchestrator.groups.core.updates import update_members
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_temporarily_down
+from manager.state.queries.replication import find_wait_to_stop
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.guards import describe_kept_guards, keep_guards
@@ -129,6 +132,18 @@ def advance_update(draft: ServiceDraft) -> None:
     dirty_count = len(dirty_keys) + len(draft.omitted.outdated)
     if _handle_failures(draft, progress, dirty_count, policy, strip_status_reason(status)):
         return
+    advance = _advance_batches if draft.group is None else _advance_by_role
+    advance(draft, slots, progress, policy, status)
+
+
+def _advance_batches(
+    draft: ServiceDraft,
+    slots: dict[SlotKey, _Slot],
+    progress: _Progress,
+    policy: UpdateSettings,
+    status: UpdateStatus,
+) -> None:
+    dirty_keys = [key for key, slot in slots.items() if slot.needs_replacement]
     reason = draft.view.blocked_update
     if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
         reason = _BUDGET_REASON
@@ -140,6 +155,26 @@ def advance_update(draft: ServiceDraft) -> None:
     suffix = format_blocked_reason(reason) if reason else _describe_wait(draft, slots)
     status = _report_reason(draft, status, suffix)
     if is_done:
+        _complete_update(draft, progress, strip_status_reason(status))
+
+
+def _advance_by_role(
+    draft: ServiceDraft,
+    slots: dict[SlotKey, _Slot],
+    progress: _Progress,
+    policy: UpdateSettings,
+    status: UpdateStatus,
+) -> None:
+    """Advance the update of a replication group, in which the roles decide the order."""
+    outdated = {key: slot.dirty for key, slot in slots.items() if slot.needs_replacement}
+    must_wait = update_members(draft, outdated, policy, from_api_time(status.StartedAt or ""))
+    # Later steps find further waits, so use the stored ones. Storing them causes another pass.
+    if wait := find_wait_to_stop(draft.service):
+        suffix = format_member_wait(wait)
+    else:
+        suffix = _describe_wait(draft, _classify_slots(draft))
+    status = _report_reason(draft, status, suffix)
+    if not must_wait and not progress.busy:
         _complete_update(draft, progress, strip_status_reason(status))
 
 

@@ -52,6 +52,9 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     allows_stand_ins:    its spec and the compatibility level allow stand-ins (stand_ins.py).
     is_exclusive_job:    its attempts must not overlap (exclusive_jobs.py).
     waits_for_attempt:   its tasks are held, because an earlier attempt may still run.
+    moving_task_ids:     the members of a replication group that a volume move is about to stop.
+    waits_only_for_group:
+                         `unmet_dependencies` names only the members of a dissolving group.
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
 
@@ -84,4 +87,6 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     allows_stand_ins: bool = False
     is_exclusive_job: bool = False
     waits_for_attempt: bool = False
+    moving_task_ids: frozenset[str] = frozenset()
+    waits_only_for_group: bool = False
     omitted: OmittedSlots | None = None

@@ -9,7 +9,7 @@ Invariants:
 - Progress is stored in the node and task objects, so a new leader can resume a drain.
 - A task that writes to a volume stops before its replacement starts.
 - Until its deadline, a drain waits for the copies of the node's local images (`core/images.py`).
-- Every drain ends: at the deadline, all remaining tasks are stopped.
+- At the deadline, all remaining tasks are stopped, except for members of replication groups.
 - If a node's availability is `drain` but it has no drain record, all of its tasks are evicted at
   once, as older managers expect.
 """

@@ -24,6 +24,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.replication import find_wait_to_stop, is_group_task
+from manager.state.queries.targets import is_target
 from manager.state.refs import resolve
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.errors import InvalidArgument
@@ -45,7 +47,8 @@ async def drain_node(env: ClusterEnv, ref: str, request: DrainRequest) -> DrainS
 
     def change(tx: Transaction) -> str:
         node = resolve(NODES, tx.nodes, ref)
-        if (drained := request_drain(node, request, tx.now_ns)) is not node:
+        drained = request_drain(node, request, tx.now_ns, tx.tasks.by(node=node.id))
+        if drained is not node:
             tx.nodes.update(drained)
         return node.id
 
@@ -99,6 +102,7 @@ def build_plan(
             *predict_move_hazards(view, placed),
             *predict_idle_service_hazards(simulation.view, tasks),
             *_iter_downtime_hazards(leaving, moves),
+            *_iter_group_hazards(leaving, moves),
             *image_hazards,
         ],
         Moves=moves,
@@ -122,7 +126,8 @@ def _find_successor(after: View, task: Task) -> Task | None:
 def _describe_move(
     view: View, simulation: SimulationResult, task: Task, successor: Task | None, step: int
 ) -> DrainMove:
-    action, reason = _choose_action(view, simulation, task, successor)
+    member_action = _choose_member_action(view, simulation, task)
+    action, reason = member_action or _choose_action(view, simulation, task, successor)
     stop = simulation.stops.get(task.id)
     return DrainMove(
         Step=step,
@@ -159,6 +164,20 @@ def _choose_action(
     )
 
 
+def _choose_member_action(
+    view: View, simulation: SimulationResult, task: Task
+) -> tuple[DrainAction, str] | None:
+    """Return the action for a member that its replication group holds back, or can spare."""
+    if (stop := simulation.stops.get(task.id)) is None:
+        wait = find_wait_to_stop(simulation.view.services.get(task.service_id), task.id)
+        return None if wait is None else (DrainAction.UNKNOWN, wait.reason)
+    others = view.tasks.by(service=task.service_id) if is_group_task(task) else ()
+    if stop.is_after_deadline or not any(t.slot != task.slot and is_target(t) for t in others):
+        return None
+    when = "after a switchover, " if task.id in simulation.former_primary_ids else ""
+    return DrainAction.STOP, f"{when}its replication group goes on without it"
+
+
 def _iter_downtime_hazards(tasks: Sequence[Task], moves: Sequence[DrainMove]) -> Iterator[Hazard]:
     """Yield downtime hazards per service, by cause: pinned data, no eligible node, forced stop."""
     groups: dict[tuple[int, str], list[DrainMove]] = {}
@@ -176,6 +195,17 @@ def _iter_downtime_hazards(tasks: Sequence[Task], moves: Sequence[DrainMove]) ->
             Message=f"{group[0].Name}{others} {message}",
             Remedy=remedy,
         )
+
+
+def _iter_group_hazards(tasks: Sequence[Task], moves: Sequence[DrainMove]) -> Iterator[Hazard]:
+    for task, move in zip(tasks, moves, strict=True):
+        if is_group_task(task) and move.Action == DrainAction.UNKNOWN:
+            yield Hazard(
+                Kind=HazardKind.DOWNTIME,
+                Object=f"service {task.service_name}",
+                Message=f"its replication group cannot spare {move.Name}, so the drain will wait",
+                Remedy="drain one member's node at a time, while the other members are synced",
+            )
 
 
 def _describe_downtime(move: DrainMove) -> tuple[str, str]:

@@ -1,7 +1,7 @@
 """Simulate a drain against a draft: an uncommitted overlay on the cluster state.
 
 Each round runs the orchestrator, the scheduler and the drain state machine once. The nodes are
-simulated: every task starts, stops or completes immediately.
+simulated: every task starts, stops or completes immediately, and every switchover works.
 """
 
 from __future__ import annotations
@@ -29,9 +29,11 @@ from manager.state.core.tables import T, Table, slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
+from manager.state.queries.replication import list_members
 from manager.state.queries.task_state import apply_status
 from skep.api.reasons.nodes import NodeReason
 from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
+from skep.api.types.replication import MemberRole, ReplicationStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.process.times import MILLISECOND_NS
 
@@ -60,6 +62,7 @@ class SimulationResult:
 
     view: View
     stops: dict[str, SimulatedStop] = field(default_factory=dict)
+    former_primary_ids: set[str] = field(default_factory=set)
 
 
 def simulate_drain(
@@ -109,6 +112,7 @@ class _DrainSimulation:
             self._schedule()
             for service_id in sorted(due_ids):
                 self._run_tasks(service_id, round_number)
+                self._switch_over(service_id)
             has_advanced = self._advance_drains()
             changed_ids = self._publish_changes()
             is_any_draining = any(is_draining(self._nodes[node_id]) for node_id in self._node_ids)
@@ -118,7 +122,9 @@ class _DrainSimulation:
             due_ids = changed_ids if changed_ids and not has_advanced else self._service_ids
             idle_rounds = 0 if changed_ids or has_advanced else idle_rounds + 1
             if idle_rounds > 1:
-                now_ns = max(now_ns, self._find_next_time_ns(idle_rounds))
+                if not (next_ns := self._find_next_time_ns(idle_rounds)):
+                    break  # a replication group holds a member back
+                now_ns = max(now_ns, next_ns)
             self._tx = Transaction(self._draft, now_ns)
         return self._result
 
@@ -129,7 +135,7 @@ class _DrainSimulation:
             if NodeReason.LEADER_CHANGED in node.reasons:  # it is about to reconnect
                 node = replace(node, status=NodeStatus(State=NodeState.READY))
             if node.id in self._node_ids:
-                node = request_drain(node, request, tx.now_ns)
+                node = request_drain(node, request, tx.now_ns, tx.tasks.by(node=node.id))
             if node is not stored:
                 self._nodes[node.id] = tx.nodes.update(node)
             self._scheduler.set_node(self._nodes[node.id])
@@ -180,6 +186,19 @@ class _DrainSimulation:
                 self._tx.tasks.update(apply_status(task, status, self._tx.now_ns))
                 if state > TaskState.RUNNING:
                     self._release_volumes(task)
+
+    def _switch_over(self, service_id: str) -> None:
+        service = self._view.services.get(service_id)
+        if service is None or service.group is None or not (request := service.group.switchover):
+            return
+        self._result.former_primary_ids.add(request.task_id)
+        for member in list_members(self._view, service):
+            is_candidate = member.slot == request.candidate_slot
+            if is_candidate is not member.is_primary:
+                role = MemberRole.PRIMARY if is_candidate else MemberRole.STANDBY
+                report = ReplicationStatus(role, IsSynced=not is_candidate)
+                status = replace(member.task.status, Replication=report)
+                self._tx.tasks.update(replace(member.task, status=status))
 
     def _build_stop(self, task: Task, round_number: int) -> SimulatedStop:
         slot = self._view.tasks.by(slot=slot_key(task.service_id, task.slot))

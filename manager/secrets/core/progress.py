@@ -35,6 +35,7 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_disk_fault, is_up
+from manager.state.queries.replication import find_wait_to_stop
 from manager.state.queries.rollouts import active_rollout, is_halted, stable_service
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.contents import RotationState, ServiceRotation
@@ -202,4 +203,5 @@ def _find_stall_reason(view: View, service: Service, tasks: list[Task]) -> str:
         return "its tasks keep failing"
     if dependencies := find_wait(view, service).reason:
         return f"waits for {dependencies}"
-    return get_blocked_reason(service.update_status)
+    wait = find_wait_to_stop(service)
+    return wait.reason if wait and wait.is_stuck else get_blocked_reason(service.update_status)

@@ -20,6 +20,8 @@ from manager.orchestrator.core.reload_progress import get_ready_ns, is_reloading
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
+from manager.orchestrator.groups.core.group import read_group
+from manager.orchestrator.groups.core.scaling import is_shrinking
 from manager.stacks.core.primaries import explain_missing_primary, needs_only_primary
 from manager.stacks.core.readiness import find_readiness_failure, get_probation_ns, list_new_crashes
 from manager.stacks.core.service_progress import ServiceProgress
@@ -30,6 +32,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
+from manager.state.queries.replication import find_wait_to_stop, has_group
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_target
 from skep.api.reasons.tasks import TaskReason
@@ -86,7 +89,8 @@ def assess_tasks(
         if not task.ended_ns
     ]
     is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
-    if len(started) >= wanted and not is_in_monitor_period and not is_updating(service):
+    group_wait = _explain_group_wait(view, service, now_ns)
+    if len(started) >= wanted and not (is_in_monitor_period or is_updating(service) or group_wait):
         return _await_primary(view, service, progress)
     # Only first attempts count as progress, or a crash loop would extend the deadline forever.
     progress_times_ns = [
@@ -108,6 +112,8 @@ def assess_tasks(
             ),
         )
     )
+    if group_wait and state is not ServiceState.FAILED:
+        message += f"; {group_wait}"
     return replace(
         progress,
         state=state,
@@ -125,6 +131,16 @@ def _await_primary(
 ) -> ServiceProgress:
     reason = explain_missing_primary(view, service)
     return replace(progress, state=ServiceState.STARTING, message=reason) if reason else progress
+
+
+def _explain_group_wait(view: View | Transaction, service: Service, now_ns: int) -> str:
+    """Return why a replication group has yet to replace or remove a member; "" if it need not."""
+    if not has_group(service):
+        return ""
+    group, wait = read_group(view, service, now_ns), find_wait_to_stop(service)
+    if is_shrinking(group):
+        return wait.reason if wait else "waits for the surplus members to stop"
+    return wait.reason if wait and is_updating(service) else ""
 
 
 def _assess_attempts(view: View | Transaction, service: Service) -> tuple[ServiceState, str] | None:

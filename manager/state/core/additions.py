@@ -18,7 +18,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
-from manager.state.objects.node import Node
+from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import RemovedValue, Secret
@@ -61,6 +61,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "confinement": 3,
         "started_releases": 4,
         "immediate_rollback_at": 4,
+        "group": 5,
     },
     Secret: {"records": 3, "last_removed_number": 3, "owner": 3, "removed_values": 4},
     RemovedValue: {"variables": 5},
@@ -76,6 +77,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "stop_announced_ns": 5,
         "wireguard": 4,
     },
+    NodeDrain: {"stops_members": 5},
     StackDeployRequest: {"Accept": 5, "CommitOrders": 5, "Notes": 5, "ShowsNotes": 5},
     SavedContent: {"replaced_ns": 4},
     StackRevision: {

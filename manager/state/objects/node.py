@@ -54,6 +54,7 @@ class NodeDrain(Struct, frozen=True, kw_only=True):
     waits_for_jobs:  until the deadline, jobs may run to completion, and a task may keep running
                      while its replacement cannot be scheduled.
     forced:          the names of the tasks that were forcibly stopped at the deadline.
+    stops_members:   members of replication groups stop at once, whatever their groups' state.
     """
 
     state: DrainState = DrainState.MOVING
@@ -62,6 +63,7 @@ class NodeDrain(Struct, frozen=True, kw_only=True):
     ended_ns: int = 0
     waits_for_jobs: bool = False
     forced: list[str] = field(default_factory=list)
+    stops_members: bool = False
 
 
 class NodeWireGuard(Struct, frozen=True, kw_only=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from manager.state.objects.group import GroupRecord
 from manager.state.objects.meta import StoredObject
 from skep.api.types.assignments import Confinement
 from skep.api.types.autoscale import ScalingDecision
@@ -73,6 +74,8 @@ class Service(StoredObject, frozen=True, kw_only=True):
     """The `StartedAt` of the last immediate rollback, which replaces all tasks at once."""
     started_releases: list[str] = field(default_factory=list)
     """Digests of recently started task templates, whose tasks no longer wait for dependencies."""
+    group: GroupRecord | None = None
+    """Set while the service is a replication group, or still has members."""
 
 
 class Revision(StoredObject, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.group import MemberWait
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -44,6 +45,25 @@ class GroupMember(Struct, frozen=True, kw_only=True):
 def is_replication_group(spec: ServiceSpec) -> bool:
     """Return whether a service has a role probe."""
     return has_role_probe(spec.Labels) and spec.Mode.Replicated is not None
+
+
+def is_group_task(task: Task) -> bool:
+    """Return whether a task runs a member, even if its service is no longer a group."""
+    return bool(task.slot) and has_role_probe(task.service_labels)
+
+
+def has_group(service: Service) -> bool:
+    """Return whether a service is a group, or still has members of the group that it was."""
+    is_group = service.group is not None or is_replication_group(service.spec)
+    return is_group and not service.is_removed
+
+
+def find_wait_to_stop(service: Service | None, task_id: str = "") -> MemberWait | None:
+    """Return why a member's planned stop is held back; without a task, the most serious wait."""
+    waits = {} if service is None or service.group is None else service.group.waits
+    if task_id:
+        return waits.get(task_id)
+    return max(waits.values(), key=lambda wait: wait.is_stuck, default=None)
 
 
 def get_replication_status(task: Task, node: Node | None) -> ReplicationStatus:

@@ -276,6 +276,14 @@ class PauseResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class SwitchOverRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class SwitchOverResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class NodeLeaveRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...

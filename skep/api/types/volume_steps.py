@@ -69,6 +69,22 @@ class FlushTask(Struct, frozen=True, kw_only=True, tag=True):
     Command: str
 
 
+SWITCHOVER_TIMEOUT_S: Final = 30
+
+
+class RunSwitchover(Struct, frozen=True, kw_only=True, tag=True):
+    """Run a replication group's switchover command in its primary. Result: `StepDone`.
+
+    OperationID:  the service's id, so that a group's next command ends its last one.
+    """
+
+    OperationID: str
+    ContainerID: str
+    Command: str
+    Candidate: str
+    CandidateSlot: int
+
+
 class OfferVolumes(Struct, frozen=True, kw_only=True, tag=True):
     """Let one peer read volumes. Result: `VolumeOffer`.
 
@@ -518,6 +534,7 @@ class ForgetClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):
 
 VolumeStep: TypeAlias = (
     FlushTask
+    | RunSwitchover
     | OfferVolumes
     | CopyVolumes
     | StageDump

@@ -101,6 +101,8 @@ class SimulatedDaemon:
         await resume(self.env)
         failure = await wait_first(self._stop.wait(), self.membership.wait_for_failure())
         if (node := self.membership.node) is not None:
+            if not self._has_live_restore:
+                await node.prepare_shutdown()
             await node.pause(stops_tasks=not self._has_live_restore)
             await node.stop()
         for container in () if self._has_live_restore else self._machine.engine.list_running():

@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from agent.data.commands import CommandFailed
 from agent.data.runner import StepRunner
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import Multiplexer, TunnelStream
-from skep.api.types.volume_steps import STEP_PATH, VolumeStep
+from skep.api.types.volume_steps import STEP_PATH, RunSwitchover, StepDone, VolumeStep
 from skep.process.tasks import cancel, wait_first
 from skep.transport.channel import Channel, Stub
 from tests.stateful.data.steps import Steps
@@ -43,7 +44,7 @@ class DataNode:
         self.list_started = machine.engine.list_running
         self.steps = Steps(self, machine.storage)
         self._machine = machine
-        handlers = self.steps.list_handlers()
+        handlers = self.steps.list_handlers() | {RunSwitchover: self._switch_over}
         self._runner = StepRunner(None, {k: partial(self._take, h) for k, h in handlers.items()})
 
     @property
@@ -78,6 +79,17 @@ class DataNode:
                     async for event in events:
                         await stream.write(msgspec.json.encode(event) + b"\n")
                 stream.write_eof()
+
+    async def _switch_over(self, _env, step: RunSwitchover, _progress) -> StepDone:
+        """Run `true`, `false`, or a `switchover` that may be `slow`, or end with `; false`."""
+        container = self._machine.engine.containers[step.ContainerID]
+        group = self._machine._world.groups[container.service]
+        await asyncio.sleep(10 if "slow" in step.Command else 0.1)
+        if "switchover" in step.Command and group.primary is container:
+            group.switch_over(step.CandidateSlot)
+        if step.Command.endswith("false"):
+            raise CommandFailed("the switchover command exited with code 1")
+        return StepDone()
 
     async def _take(self, handler, *arguments):
         await self._machine.disk.write()

@@ -28,6 +28,8 @@ class Rule(StrEnum):
     DATABASE_STAYS = "only a drain of its node stops a database"
     RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
     ONE_MIGRATION = "one migration runs at a time"
+    MEMBER_IS_SPARED = "a planned stop takes neither a group's primary, nor a second member"
+    GROUP_KEEPS_WRITES = "a single server starts only on the data of its group's last primary"
     STATUS_IS_TRUE = "status has a problem once the application has been broken for 10 s"
     STATUS_RECOVERS = "status has no present problem 30 s after the last fault"
     NO_LOST_REQUEST = "without faults, no request is lost"
@@ -49,7 +51,7 @@ class Oracle:
     """Watches the containers, and ends the run when one of `rules` is broken.
 
     drained:  the machines that the user has ever tried to drain.
-    on_start:  by service, a further check of each container that starts.
+    on_start, on_stop:  by service, a further check of each container that starts, or is stopped.
     permitted_writers:  by volume, how many containers of each service may write together.
     """
 
@@ -57,6 +59,7 @@ class Oracle:
         self.drained: list[Machine] = []
         self.permitted_writers = {DATA: Counter([DATABASE])}
         self.on_start: dict[str, Callable[[Machine, Container], None]] = {}
+        self.on_stop: dict[str, Callable[[Container], None]] = {}
         self._cluster = cluster
         self._rules = rules
         self._suspended = set(_TEMPORARY_RULES)
@@ -88,6 +91,8 @@ class Oracle:
         if not container.is_running:
             self.report(Rule.CONTAINERS_STAY, f"{container} has ended")
             self._check_not_a_target(container)
+            if container.was_stopped and service in self.on_stop:
+                self.on_stop[service](container)
             if service == DATABASE and container.was_stopped and machine not in self.drained:
                 self.report(Rule.DATABASE_STAYS, f"{container} was stopped")
             return

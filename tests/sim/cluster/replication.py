@@ -79,6 +79,10 @@ class SimulatedGroup:
         self._confirmed_s = now_s
         return self._primary
 
+    @property
+    def last_primary(self) -> Container | None:
+        return self._primary
+
     def is_synced(self, member: Container) -> bool:
         return self.primary not in (None, member) and self._has_caught_up(member)
 

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
-from tests.sim.cluster.gallery import Gallery
 from skep.process.tasks import wait_first
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import wait_converged
@@ -14,6 +13,8 @@ from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.disk_rules import check_broken_disk, check_slow_disk
 from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS
+from tests.sim.cluster.gallery import Gallery
+from tests.sim.cluster.group_operator import GroupOperator
 from tests.sim.cluster.ledger import Ledger
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
@@ -38,6 +39,12 @@ async def run_data_episode(world: World, faults: Sequence[str] = ()) -> None:
     """Run only the episode of `ledger.py`, on a smaller cluster."""
     cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
     await Ledger(cluster, Oracle(cluster), faults or [*FAULTS]).run_episode()
+
+
+async def run_group_episode(world: World, faults: Sequence[str] = ()) -> None:
+    """Run only the episode of `group_operator.py`, on a smaller cluster."""
+    cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
+    await GroupOperator(cluster, Oracle(cluster)).run_episode(faults or [*FAULTS])
 
 
 class Schedule:
@@ -78,9 +85,12 @@ class Schedule:
             await Ledger(self._cluster, self._oracle, self._faults or [*FAULTS]).run_episode()
         else:
             await self._survive_short_cut()
-        elif self._cluster.world.seed % 4 == 3:
+        if self._cluster.world.seed % 4 == 3:
             self._trace.add("schedule", "takeovers")
             await Gallery(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
+        elif self._cluster.world.seed % 8 == 5:
+            self._trace.add("schedule", "planned stops in a replication group")
+            await GroupOperator(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()

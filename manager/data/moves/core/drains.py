@@ -46,5 +46,6 @@ def settle_drains(tx: Transaction, ended: VolumeOperation) -> None:
 
 def _start_drains(tx: Transaction, drains: Mapping[str, DrainRequest]) -> None:
     for node in filter(None, map(tx.nodes.get, drains)):
-        if (drained := request_drain(node, drains[node.id], tx.now_ns)) is not node:
+        drained = request_drain(node, drains[node.id], tx.now_ns, tx.tasks.by(node=node.id))
+        if drained is not node:
             tx.nodes.update(drained)

@@ -27,6 +27,7 @@ from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name, is_up
+from manager.state.queries.replication import is_replication_group
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.errors import Conflict
@@ -49,10 +50,13 @@ def start_moves(
     target: Node | None,
     new_id: Callable[[], str],
     avoided_ids: Collection[str] = (),
+    *,
+    may_leave_members: bool = False,
 ) -> list[VolumeOperation]:
     """Start a move for each group of volumes. A move that is in progress is returned as it is.
 
     Without a target, each group goes to the best node that suits it, outside `avoided_ids`.
+    may_leave_members:  a member of a replication group stays if no node suits it.
     Errors:  MoveRefused, VolumeBusy.
     """
     moves: dict[str, VolumeOperation] = {}
@@ -75,11 +79,21 @@ def start_moves(
             continue
         _check_source(tx, location, group)
         others = [node for node in tx.nodes if node.id not in (group.node_id, *avoided_ids)]
-        node = _choose_target(tx, location, group, [target] if target else others, arrivals)
+        try:
+            node = _choose_target(tx, location, group, [target] if target else others, arrivals)
+        except MoveRefused:
+            if may_leave_members and _has_only_members(tx, group):
+                continue
+            raise
         arrivals.setdefault(node.id, []).extend(group.slots)
         move = replace(move, target_node_id=node.id, claim_ids=claim_group(tx, group))
         moves[move.id] = start_operation(tx, move)
     return [*moves.values()]
+
+
+def _has_only_members(state: State, group: DataGroup) -> bool:
+    services = [state.services.find(name=slot.name) for slot in group.slots]
+    return bool(services) and all(s and is_replication_group(s.spec) for s in services)
 
 
 def check_move(state: State, move: VolumeOperation) -> None:

@@ -23,7 +23,11 @@ from msgspec.structs import replace
 
 from manager.data.core.copies import CopyKind
 from manager.data.operations.core.pulls import remove_pull_tasks
-from manager.data.operations.core.tasks import explain_delayed_stop, list_tasks
+from manager.data.operations.core.tasks import (
+    explain_delayed_stop,
+    explain_needed_member,
+    list_tasks,
+)
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
@@ -101,10 +105,10 @@ def _is_backup_beside_clone(*pair: VolumeOperation) -> bool:
 
 
 def stop_tasks(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
-    """Hold the claims and stop their tasks; do nothing while a job or a rollout needs the data."""
+    """Hold the claims and stop their tasks; do nothing while a job, rollout or group needs them."""
     if not operation.claim_ids:
         return replace(operation, phase=Phase.FINISHING)
-    if explain_delayed_stop(tx, operation):
+    if explain_delayed_stop(tx, operation) or explain_needed_member(tx, operation, tx.now_ns):
         return operation
     for task in filter(is_live_task, list_tasks(tx, operation)):
         apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))

@@ -9,10 +9,12 @@ from msgspec import Struct
 
 from manager.orchestrator.claims.core.consumers import State, list_claim_services, list_task_claims
 from manager.orchestrator.core.restart import is_finished
+from manager.orchestrator.groups.core.rule import explain_member_wait
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
+from manager.state.queries.replication import is_group_task
 from manager.state.queries.rollouts import active_rollout, is_halted
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.reasons.tasks import TaskReason
@@ -67,6 +69,15 @@ def explain_delayed_stop(state: State, operation: VolumeOperation) -> str:
         if not operation.is_for_deploy and (rollout := active_rollout(state, task.service_id)):
             return _explain_rollout(task.service_name, rollout)
     return ""
+
+
+def explain_needed_member(state: State, operation: VolumeOperation, now_ns: int) -> str:
+    """Return why a move must not stop a member of a replication group yet; "" if it may."""
+    is_move = operation.kind is VolumeOperationKind.MOVE
+    tasks = [*filter(is_group_task, list_tasks(state, operation))] if is_move else []
+    if len({task.slot_name for task in tasks}) > len({task.service_id for task in tasks}):
+        return "it would stop two members of a replication group: give each its own volumes"
+    return next(filter(None, (explain_member_wait(state, task, now_ns) for task in tasks)), "")
 
 
 def _explain_rollout(name: str, rollout: Rollout) -> str:

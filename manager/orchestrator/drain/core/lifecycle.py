@@ -9,6 +9,8 @@ global services therefore stop last: they often serve the other tasks, as proxie
 The drain ends only once the node has also unmounted its cluster volumes, because they would stay
 attached if the node were powered off before that. For the same reason, `moving` lasts until other
 nodes have the node's local images (`images.py`).
+
+A member of a replication group stops only when its group can spare it, even after the deadline.
 """
 
 from __future__ import annotations
@@ -23,6 +25,8 @@ from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
 from manager.state.queries.node_status import is_up
+from manager.state.queries.replication import is_group_task
+from manager.state.queries.task_state import keeps_running
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.cluster_volumes import PublishState
 from skep.api.types.nodes import DrainRequest, DrainState, NodeAvailability
@@ -38,16 +42,23 @@ def start_drain(now_ns: int) -> NodeDrain:
     return NodeDrain(started_ns=now_ns, deadline_ns=now_ns + DEFAULT_DEADLINE_NS)
 
 
-def request_drain(node: Node, request: DrainRequest, now_ns: int) -> Node:
+def request_drain(
+    node: Node, request: DrainRequest, now_ns: int, tasks: Iterable[Task] = ()
+) -> Node:
     """Apply a `skep node drain` request to a node, and return the updated node.
 
-    If a drain is already in progress, only its deadline can change.
+    If a drain is already in progress, only its deadline can change. A deadline of 0 also stops
+    the members of replication groups among the node's `tasks`.
     """
     drain = node.drain
     if node.spec.Availability != NodeAvailability.DRAIN:
         drain = replace(start_drain(now_ns), waits_for_jobs=True)
     if drain is not None and drain.state is DrainState.MOVING and request.Deadline is not None:
         drain = replace(drain, deadline_ns=now_ns + request.Deadline)
+    members = [task.name for task in tasks if is_group_task(task) and keeps_running(task)]
+    if drain is not None and request.Deadline == 0 and members:
+        forced = sorted({*drain.forced, *members})[:_MAX_FORCED_NAMES]
+        drain = replace(drain, stops_members=True, forced=forced)
     if drain == node.drain:
         return node
     spec = replace(node.spec, Availability=NodeAvailability.DRAIN.value)
@@ -90,7 +101,8 @@ def advance_drain(
         ]
         if (awaited or images) and now_ns < drain.deadline_ns:
             return drain
-        forced = sorted(task.name for task in awaited if task.desired_state <= TaskState.COMPLETE)
+        running = (task for task in awaited if task.desired_state <= TaskState.COMPLETE)
+        forced = sorted({*drain.forced, *(t.name for t in running if not waits_for_group(t, node))})
         forced += [f"the wait for a copy of {image.display_name}" for image in images]
         drain = replace(drain, state=DrainState.STOPPING, forced=forced[:_MAX_FORCED_NAMES])
     if remaining or list_mounted_volumes(node, volumes):
@@ -135,6 +147,18 @@ def may_stay_during_drain(task: Task, node: Node | None) -> bool:
     if node is None or node.drain is None or not is_moving_tasks(node):
         return False
     return is_healthy(task) and (task.job_iteration is None or node.drain.waits_for_jobs)
+
+
+def waits_for_group(task: Task, node: Node | None) -> bool:
+    """Return whether a member stays on a drained node until its replication group can spare it."""
+    if node is None or node.spec.Availability != NodeAvailability.DRAIN or are_members_forced(node):
+        return False
+    return is_group_task(task) and is_healthy(task) and (is_up(node) or node.is_serving)
+
+
+def are_members_forced(node: Node) -> bool:
+    """Return whether a node's drain stops members regardless of their replication groups."""
+    return node.drain is not None and node.drain.stops_members
 
 
 def is_healthy(task: Task) -> bool:

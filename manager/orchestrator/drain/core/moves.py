@@ -6,7 +6,8 @@
 A failed replacement is retried. If it is unschedulable, the old task either stops or keeps running
 until the deadline: see `_waits_for_node`.
 Stops are limited by the service's disruption budget (budget.py). Unhealthy tasks, and all tasks
-after the deadline, are replaced at once by `core/restart.py`.
+after the deadline, are replaced at once by `core/restart.py`. Members of replication groups are
+stopped by `groups/`.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from manager.orchestrator.drain.core.budget import (
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_expected_to_reconnect, is_temporarily_down
+from manager.state.queries.replication import is_group_task
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.nodes import NodeAvailability
@@ -57,7 +59,7 @@ def _advance_moves(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
     waiting: list[Task] = []
     for tasks in slots:
         old, new = _find_move(draft, tasks)
-        if old is None:
+        if old is None or is_group_task(old):
             continue
         if new is not None and _may_stop(draft, old, new):
             due.append(old)

@@ -12,6 +12,7 @@ from manager.orchestrator.drain.core.lifecycle import (
     is_moving_tasks,
     list_mounted_volumes,
     list_remaining_tasks,
+    waits_for_group,
 )
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
@@ -19,6 +20,7 @@ from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_disconnected, is_up
+from manager.state.queries.replication import find_wait_to_stop
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.labels.table.services import MAX_UNAVAILABLE
@@ -51,7 +53,10 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
         else to_drain_status(node.drain)
     )
     waiting = [
-        _to_drain_task(task, _explain_remaining_task(view, node, task)) for task in remaining
+        _to_drain_task(
+            task, _explain_member(view, node, task) or _explain_remaining_task(view, node, task)
+        )
+        for task in remaining
     ]
     return replace(
         status,
@@ -92,6 +97,16 @@ def _to_drain_task(task: Task, reason: str) -> DrainTask:
     if TRIAL_LABEL in task.service_labels:
         name = f"trial of {task.service_name}"
     return DrainTask(ID=task.id, Name=name, Reason=reason)
+
+
+def _explain_member(view: View, node: Node, task: Task) -> str:
+    """Return why a replication group keeps a task on a drained node; "" if none does."""
+    if not waits_for_group(task, node) or task.desired_state is not TaskState.RUNNING:
+        return ""
+    if (wait := find_wait_to_stop(view.services.get(task.service_id), task.id)) is None:
+        return "waits for its replication group"
+    way_out = f"; `skep node drain {node.display_name} --deadline 0` stops it anyway"
+    return wait.reason + (way_out if wait.is_stuck else "")
 
 
 def _explain_remaining_task(view: View, node: Node, task: Task) -> str:

@@ -8,15 +8,17 @@ from typing import Any, TypeVar
 from msgspec import Struct
 
 from skep.api.errors import SkepError
+from skep.api.labels.replication import has_role_probe
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.nodes import Node
 from skep.api.types.services import Service, UpdateState
 from skep.api.types.stacks import DeployState
-from skep.api.types.tasks import Task
+from skep.api.types.tasks import Task, TaskState
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.machines.locate import set_destination
 from skep.client.machines.upgrade.core.claim import Spec
 from skep.client.machines.upgrade.core.cluster import Cluster, RaftStatus
+from skep.client.machines.upgrade.core.groups import GroupTasks
 from skep.client.waiting import is_transient
 
 T = TypeVar("T")
@@ -96,12 +98,19 @@ def _update_spec(api: ApiClient, change: Callable[[Spec], Spec]) -> None:
 
 def _fetch_cluster(api: ApiClient) -> Cluster:
     nodes = api.get("/nodes", list[Node])
-    return Cluster(nodes, api.get("/cluster/status", RaftStatus), [*_list_changes(api)])
+    raft, services = api.get("/cluster/status", RaftStatus), api.get("/services", list[Service])
+    groups = [_fetch_group(api, s) for s in services if has_role_probe(s.Spec.Labels)]
+    return Cluster(nodes, raft, [*_list_changes(api, services)], groups)
 
 
-def _list_changes(api: ApiClient) -> Iterator[str]:
+def _fetch_group(api: ApiClient, service: Service) -> GroupTasks:
+    tasks = api.get("/tasks", list[Task], query={"filters": {"service": [service.ID]}})
+    return GroupTasks(service, [t for t in tasks if t.Slot and t.DesiredState <= TaskState.RUNNING])
+
+
+def _list_changes(api: ApiClient, services: list[Service]) -> Iterator[str]:
     """Yield the updates and deploys that are replacing tasks. One that waits at a gate is not."""
-    for service in api.get("/services", list[Service]):
+    for service in services:
         state = service.UpdateStatus.State if service.UpdateStatus else ""
         if state in (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED):
             rollout = _get_optional(api, api_path("services", service.ID, "rollout"), _HasState)

@@ -10,6 +10,7 @@ from msgspec import Struct
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.nodes import Node, NodeState
 from skep.api.types.services import Service
+from skep.client.machines.upgrade.core.groups import GroupTasks
 
 ALIASES_FILE: Final = "/run/skep-upgrade-aliases.json"
 """The result of `list_aliases` on a node, for the standby that the new package starts."""
@@ -39,6 +40,7 @@ class Cluster(Struct, frozen=True):
     nodes: Sequence[Node]
     raft: RaftStatus
     changes: Sequence[str] = ()
+    groups: Sequence[GroupTasks] = ()
 
     def find_node(self, node_id: str) -> Node | None:
         """Return a node; None if it has been removed."""

@@ -9,7 +9,8 @@
          stop                                             stop            stop
 
 Workers come first, since a fault costs least there and the managers can still go back. The leader
-comes last, which takes one election. A run that finds a claim begins with that node.
+comes last, which takes one election. Otherwise, the primaries of replication groups follow their
+standbys. A run that finds a claim begins with that node.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from skep.api.types.nodes import Node
 from skep.api.types.swarm import LocalNodeState, SwarmInfo
 from skep.client.machines.core.package import Build
 from skep.client.machines.upgrade.core.cluster import Cluster, get_name, get_version, is_ready
+from skep.client.machines.upgrade.core.groups import iter_group_faults
 
 MAX_LAG: Final = 64
 """The log entries that a manager may lack. In a busy cluster, every manager lacks a few."""
@@ -53,9 +55,11 @@ class Container(Struct, frozen=True):
 def sort_nodes(cluster: Cluster, node_ids: Collection[str], claimed_id: str = "") -> list[Node]:
     """Return these nodes in the order of their upgrades."""
 
-    def rank(node: Node) -> tuple[bool, bool, bool, str]:
+    def rank(node: Node) -> tuple[bool, bool, bool, bool, str]:
         is_manager = cluster.find_member(node.ID) is not None
-        return (claimed_id != node.ID, cluster.raft.LeaderID == node.ID, is_manager, get_name(node))
+        is_leader = cluster.raft.LeaderID == node.ID
+        has_primary = any(group.has_primary_on(node.ID) for group in cluster.groups)
+        return (claimed_id != node.ID, is_leader, is_manager, has_primary, get_name(node))
 
     return sorted((node for node in cluster.nodes if node.ID in node_ids), key=rank)
 
@@ -93,7 +97,12 @@ def find_quorum_risk(cluster: Cluster, node: Node) -> str | None:
 def list_reasons_to_wait(cluster: Cluster, node: Node, skipped_ids: Collection[str]) -> list[str]:
     """Return the reasons why a node may not restart now."""
     risk = find_quorum_risk(cluster, node)
-    return [*list_faults(cluster, skipped_ids), *([risk] if risk else ()), *cluster.changes]
+    return [
+        *list_faults(cluster, skipped_ids),
+        *([risk] if risk else ()),
+        *cluster.changes,
+        *(f for group in cluster.groups for f in iter_group_faults(group, node.ID, skipped_ids)),
+    ]
 
 
 def find_daemon_fault(daemon: Daemon, target: Build) -> str | None:

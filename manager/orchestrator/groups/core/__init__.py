@@ -1,0 +1,1 @@
+"""The decisions on planned stops in replication groups."""
