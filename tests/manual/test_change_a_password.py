@@ -34,17 +34,17 @@ def accepts(host, stack, password):
     return host.docker("exec", container, *login, check=False).returncode == 0
 
 
-def deploy(host, stack, *options):
+def deploy(host, stack):
     """Deploy a database that logs every statement, and a client with the same secret."""
     kind, secret = stack.partition("-")[0], "/run/secrets/db_password"
     compose = yaml.safe_load(
         example("database.md" if kind == "postgres" else "backup-recipes.md", kind)
     )
     db = compose["services"]["db"]
-    del db["x-skep"]["backup"]
+    db["deploy"] = {"labels": {"skep.database": db.pop("x-skep")["database"]}}
     db["command"] = ["-c", "log_statement=all"]
     if kind != "postgres":
-        db["command"] = ["--general-log", "--general-log-file=/tmp/general.log", *options]
+        db["command"] = ["--general-log", "--general-log-file=/tmp/general.log"]
         db["environment"] |= {
             "MYSQL_DATABASE": "shop",
             "MYSQL_USER": "shop",

@@ -19,7 +19,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import may_mount_data
 from manager.state.queries.node_status import is_silent
-from skep.api.databases import get_program_image, is_database_server
+from skep.api.databases import is_database_server
 from skep.api.labels.table.services import DRAIN_ORDER
 from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.tasks import ContainerSpec, RestartCondition, TaskState
@@ -70,4 +70,4 @@ def _knows_its_slot(container: ContainerSpec) -> bool:
 
 def _is_database(spec: ServiceSpec, container: ContainerSpec) -> bool:
     command = [*(container.Command or ()), *(container.Args or ())]
-    return is_database_server(get_program_image(container.Image, spec.Labels), command)
+    return is_database_server(container.Image, command, spec.Labels)

@@ -24,7 +24,7 @@ from skep.client.init.core.health_checks import BaseImage, choose_database_test,
 
 _GATEWAY_PORTS: Final = (80, 443)
 _KINDS_BY_IMAGE: Final = {
-    **dict.fromkeys(("postgres", "postgis", "pgvector", "timescaledb"), DatabaseKind.POSTGRES),
+    **dict.fromkeys(("postgres", "postgis", "pgvector"), DatabaseKind.POSTGRES),
     "mysql": DatabaseKind.MYSQL,
     "mariadb": DatabaseKind.MARIADB,
     "mongo": DatabaseKind.MONGODB,
