@@ -33,7 +33,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     """Return the plan that brings a service in line with its spec; empty if nothing is due.
 
     Idempotent: after the plan is applied, the result for the same time is empty, unless the plan
-    rolled back to a previous spec that requires different tasks.
+    rolled back to a previous spec that requires different tasks, or changed a group's record.
     """
     draft = ServiceDraft(view, now_ns, new_id)
     mode = view.service.spec.Mode

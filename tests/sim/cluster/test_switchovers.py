@@ -96,16 +96,18 @@ async def test_failed_update_stays_at_its_first_member_even_if_another_restarts(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("slot", [2, 3], ids=["updated", "outdated"])
 @on_workers
-async def test_update_waits_for_a_lost_member_and_names_the_way_out(cluster):
+async def test_update_waits_for_a_lost_member_and_names_the_way_out(cluster, slot):
     db = await install(cluster)
-    lost = db.get_machine(3)
-    lost.power_off()
-    await asyncio.sleep(20)
-
     await db.update(build(NEW))
+    await db.wait(lambda: db.list_images().get(2) == NEW)
+    await asyncio.sleep(2)
+
+    lost = db.get_machine(slot)
+    lost.power_off()
     await asyncio.sleep(90)
-    assert db.stops == []
+    assert db.stops == [2]
     assert f"`skep node recover {lost.name}`" in (await db.read_update())["Message"]
 
     lost.power_on()

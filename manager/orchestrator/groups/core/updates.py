@@ -115,17 +115,15 @@ def _replace_next(
 ) -> None:
     if any(try_reload(draft, outdated[member.slot], draft.service) for member in due):
         return
-    # A member that is not ready must not queue behind a handover that waits for it.
-    if list_handovers(draft, draft.tasks):
-        due = [member for member in due if not is_ready(member)]
-    due = [member for member in due if not member.is_primary] or due
-    holds = [find_hold(group, member) for member in due]
-    for member, hold in zip(due, holds, strict=True):
-        if hold is None or hold.candidate is not None:
+    has_handover = bool(list_handovers(draft, draft.tasks))
+    for member in [member for member in due if not member.is_primary] or due:
+        hold = find_hold(group, member)
+        if hold is not None and hold.candidate is None:
+            record_hold(draft, member, hold)
+        # A member that is not ready must not queue behind a handover that waits for it.
+        elif not (has_handover and is_ready(member)):
             _replace(draft, member, outdated[member.slot])
             return
-    for member, hold in zip(due, filter(None, holds), strict=True):
-        record_hold(draft, member, hold)
 
 
 def _replace(draft: ServiceDraft, member: GroupMember, tasks: list[Task]) -> None:
