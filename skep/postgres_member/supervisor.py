@@ -6,6 +6,7 @@ import json
 import os
 import secrets
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -196,9 +197,8 @@ class MemberSupervisor:
             self._data.restore_signal()
             etcd.write_key("config", make_group_config(settings))
         write_access_files(settings)
-        write_file(
-            path, json.dumps(make_patroni_config(self._config, settings, self._monitor.password))
-        )
+        password, address = self._monitor.password, _find_own_address(self._config)
+        write_file(path, json.dumps(make_patroni_config(self._config, settings, password, address)))
         self._monitor.set_running(is_running=True)
         self._last_message = ""
         try:
@@ -233,6 +233,13 @@ class MemberSupervisor:
         if message != self._last_message:
             log(message)
         self._last_message = message
+
+
+def _find_own_address(config: MemberConfig) -> str:
+    """Return the address of the slot's name. This fails while the name leads to a former task."""
+    with socket.socket() as trial:
+        trial.bind((config.format_host(config.slot), 0))
+        return str(trial.getsockname()[0])
 
 
 @contextmanager

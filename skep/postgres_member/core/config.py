@@ -108,7 +108,7 @@ def make_group_config(settings: Mapping[str, str]) -> dict[str, Any]:
 
 
 def make_patroni_config(
-    config: MemberConfig, settings: Mapping[str, str], password: str
+    config: MemberConfig, settings: Mapping[str, str], password: str, address: str
 ) -> dict[str, Any]:
     """Return Patroni's file. It has no `bootstrap`, so Patroni never creates an empty database."""
     host, login = config.format_host(config.slot), {"username": ROLE, "password": password}
@@ -127,13 +127,15 @@ def make_patroni_config(
         "etcd3": {"hosts": [f"127.0.0.1:{ETCD_PORT}"], "use_proxies": True},
         "restapi": {
             "listen": f"0.0.0.0:{PATRONI_PORT}",
-            "connect_address": f"{host}:{PATRONI_PORT}",
+            # Patroni would cache a name's address for ten minutes, and miss a new task's vote.
+            "connect_address": f"{address}:{PATRONI_PORT}",
             "certfile": CERTIFICATE,
             "keyfile": KEY,
             "cafile": CERTIFICATE,
             "verify_client": "required",
         },
-        "ctl": {"certfile": CERTIFICATE, "keyfile": KEY, "cacert": CERTIFICATE},
+        # With a client certificate, `insecure` skips only the check of the host name.
+        "ctl": {"insecure": True, "certfile": CERTIFICATE, "keyfile": KEY, "cacert": CERTIFICATE},
         "postgresql": {
             "listen": f"*:{settings['port']}",
             "connect_address": f"{host}:{settings['port']}",

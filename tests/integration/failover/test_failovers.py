@@ -21,6 +21,9 @@ def test_no_acknowledged_row_is_lost_in_any_fault_or_operation():
         for operation in OPERATIONS:
             run_operation(ledger, operation)
             assert ledger.list_missing(ledger.settle()[0]) == [], operation
+        # The operations have given each member a new address.
+        run_round(ledger, "power-cut", chance)
+        ledger.settle()
         ledger.check_members_equal()
 
 
