@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from manager.data.status.core.metrics import build_backup_gauges
 from manager.gateway.core.status import get_served_certificates
+from manager.monitoring.overview.core.replication import Lags, list_group_statuses
 from manager.orchestrator.core.updater import is_updating
 from manager.raft.core.managers import RaftMember
 from manager.reporting.metrics import Gauge
@@ -25,6 +26,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.task_summaries import TaskSummaries
+from skep.api.types.overview import MemberState
 from skep.api.types.tasks import TaskState
 from skep.pki.certificates import load_certificate
 from skep.pki.errors import BadCertificate
@@ -45,10 +47,13 @@ _SERVICE_GAUGES = {
 }
 
 
-async def render_metrics(env: ManagerEnv, view: View, collector: RolloutCollector | None) -> bytes:
+async def render_metrics(
+    env: ManagerEnv, view: View, collector: RolloutCollector | None, lags: Lags
+) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
     gauges = await asyncio.to_thread(build_state_gauges, view, env.clock.now_ns())
     gauges += await asyncio.to_thread(env.read_disk_gauges)
+    gauges += build_replication_gauges(view, lags)
     gauges += build_quorum_gauges(env.members.list_local())
     return env.metrics.render([*gauges, *build_rollout_gauges(view, collector)])
 
@@ -62,6 +67,34 @@ def build_state_gauges(view: View, now_ns: int) -> list[Gauge]:
         *build_backup_gauges(view, now_ns),
         *build_ca_gauges(view, now_ns),
         build_down_node_gauge(view),
+    ]
+
+
+def build_replication_gauges(view: View, lags: Lags) -> list[Gauge]:
+    """Return the states of the replication groups' members, and the standbys' lags."""
+    groups = list_group_statuses(view, lags)
+    return [
+        Gauge(
+            "skep_replication_members",
+            f"Number of a replication group's members in each state: {', '.join(MemberState)}.",
+            [
+                ((group.Service, state.value), sum(m.State is state for m in group.Members))
+                for group in groups
+                for state in MemberState
+            ],
+            ("service", "state"),
+        ),
+        Gauge(
+            "skep_replication_lag_bytes",
+            "How far a standby trails its primary. Only on the leader, and absent if unknown.",
+            [
+                ((group.Service, member.Name), member.LagBytes)
+                for group in groups
+                for member in group.Members
+                if member.LagBytes is not None
+            ],
+            ("service", "member"),
+        ),
     ]
 
 

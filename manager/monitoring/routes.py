@@ -51,7 +51,8 @@ async def metrics(request: Request, env: Manager, cluster: Env) -> Response:
     rights = cluster.rights
     if rights is not UNRESTRICTED and not rights.allows_anywhere("inspect", "system"):
         raise PermissionDenied(f"{rights.user or 'the client'} lacks the right 'inspect system'")
-    body = await render_metrics(env, cluster.store.view(), cluster.rollout_collector())
+    lags = health.lags if (health := cluster.health()) else {}
+    body = await render_metrics(env, cluster.store.view(), cluster.rollout_collector(), lags)
     if (stats := await find_stats(cluster, env)) is not None:
         body += await render_usage_metrics(stats)
     return Response(body, media_type=MEDIA_TYPE)

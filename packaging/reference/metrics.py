@@ -12,7 +12,11 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.metrics.prometheus import NodeCollector
 from engine.system.env import ObjectCounts
-from manager.monitoring.metrics import build_quorum_gauges, build_state_gauges
+from manager.monitoring.metrics import (
+    build_quorum_gauges,
+    build_replication_gauges,
+    build_state_gauges,
+)
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.monitoring.stats.core.exposition import Exposition
 from manager.overload.monitor import LoadMonitor
@@ -84,6 +88,7 @@ def _render_node() -> bytes:
 def _list_manager_gauges() -> Iterator[Gauge]:
     view = View(empty_state())
     yield from build_state_gauges(view, 0)
+    yield from build_replication_gauges(view, {})
     yield from collect_store_gauges(view)
     yield from read_disk_gauges(Path("/"))
     yield from build_quorum_gauges(

@@ -102,6 +102,7 @@ async def _observe(
         gateway_reports=None if collector is None else dict(collector.reports.latest),
         health_reports={} if health is None else dict(health.latest),
         evidence={} if health is None else dict(health.evidence),
+        lags={} if health is None else dict(health.lags),
         now_s=manager.clock.now_s(),
         member_ids={member.NodeID for member in status.Members},
         wireguard=env.observe_wireguard(),

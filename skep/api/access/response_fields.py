@@ -303,6 +303,8 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "IDResponse": classify("ID"),
     },
     "skep.api.types.overview": {
+        "GroupStatus": classify("Service"),
+        "GroupMemberStatus": classify("Name Node"),
         "StatusAdvice": classify("Reason Names Command", Message=MESSAGE),
         "Finding": classify("Reason Kind Name Command Since After TaskID ServiceID Stack NodeID", Message=MESSAGE, Output=LOGS),
         "StatusCheck": classify("Name"),

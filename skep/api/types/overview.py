@@ -91,6 +91,35 @@ class StatusAdvice(Struct, frozen=True, kw_only=True):
     Command: str
 
 
+class MemberState(StrEnum):
+    """The state of a replication group's member."""
+
+    PRIMARY = "primary"
+    SYNCED = "synced"
+    UNSYNCED = "unsynced"
+    STANDBY = "standby"
+    """A standby without a probe that shows whether it is synced."""
+    MISSING = "missing"
+    """It has no healthy task, or its node is lost."""
+    UNKNOWN = "unknown"
+
+
+class GroupMemberStatus(Struct, frozen=True, kw_only=True):
+    """A member, with the name of its node. `LagBytes` is None unless a standby has reported it."""
+
+    Name: str
+    Node: str
+    State: MemberState
+    LagBytes: int | None
+
+
+class GroupStatus(Struct, frozen=True, kw_only=True):
+    """A replication group, with its members in slot order."""
+
+    Service: str
+    Members: list[GroupMemberStatus]
+
+
 class Overview(Struct, frozen=True, kw_only=True):
     """The cluster's problems (errors and warnings) and changes, the most urgent first.
 
@@ -98,6 +127,7 @@ class Overview(Struct, frozen=True, kw_only=True):
     Counts:   the number of findings of each level, including any truncated from the lists.
     Hazards:  volumes that a drain or a node failure would separate from their services.
     Checks:   every check with its verdict; empty from managers before 0.5.0.
+    Groups:   the replication groups.
     IsGrouped:
               at the cluster's compatibility level, `skep status` groups problems by cause.
     """
@@ -111,6 +141,7 @@ class Overview(Struct, frozen=True, kw_only=True):
     Hazards: list[Hazard] = field(default_factory=list)
     Advice: list[StatusAdvice] = field(default_factory=list)
     Checks: list[StatusCheck] = field(default_factory=list)
+    Groups: list[GroupStatus] = field(default_factory=list)
     IsGrouped: bool = False
 
 

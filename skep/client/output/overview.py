@@ -6,7 +6,15 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from skep.api.types.overview import Finding, Overview, StatusCheck, StatusCheckState
+from skep.api.progress import human_size
+from skep.api.types.overview import (
+    Finding,
+    GroupMemberStatus,
+    MemberState,
+    Overview,
+    StatusCheck,
+    StatusCheckState,
+)
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.output.hints import format_command
 from skep.client.output.terminal import Color, colored
@@ -18,6 +26,7 @@ _COLORS: Final[Mapping[Level, Color]] = {
     Level.WAITING: "yellow",
     Level.PROGRESS: "green",
 }
+_ROLES: Final = {MemberState.SYNCED: "synced standby", MemberState.UNSYNCED: "standby, not synced"}
 _LEVEL_WIDTH: Final = max(map(len, Level))
 _INDENT: Final = " " * (_LEVEL_WIDTH + 4)
 
@@ -41,6 +50,14 @@ def format_overview(overview: Overview, *, has_details: bool) -> Iterator[str]:
     yield from _format_section("wrong", format_problems(problems, has_details), omitted)
     omitted = counts[Level.WAITING] + counts[Level.PROGRESS] - len(overview.Changes)
     yield from _format_section("changing", _format_list(overview.Changes), omitted)
+    if members := [member for group in overview.Groups for member in group.Members]:
+        yield from _format_section("replication", map(_format_member, members), 0)
+
+
+def _format_member(member: GroupMemberStatus) -> str:
+    place = member.Node and f" on {escape_control_characters(member.Node)}"
+    lag = "" if member.LagBytes is None else f", {human_size(member.LagBytes)} behind"
+    return f"  {member.Name}{place}: {_ROLES.get(member.State, member.State)}{lag}"
 
 
 def format_object(finding: Finding) -> str:

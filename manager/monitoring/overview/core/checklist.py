@@ -36,6 +36,7 @@ from manager.monitoring.overview.core.networks import check_addresses, check_sub
 from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.ports import check_ports
 from manager.monitoring.overview.core.recent_changes import RecentChanges
+from manager.monitoring.overview.core.replication import check_replication
 from manager.monitoring.overview.core.running_tasks import (
     TaskProblems,
     check_task_problems,
@@ -48,6 +49,7 @@ from manager.monitoring.overview.core.silence import SilentNodes
 from manager.monitoring.overview.core.tasks import check_tasks
 from manager.orchestrator.claims.core.findings import check_writers
 from manager.orchestrator.claims.core.first_starts import check_first_starts
+from manager.orchestrator.claims.core.member_data import list_groups
 from manager.orchestrator.claims.core.split_stacks import check_split_stacks
 from manager.orchestrator.data_loss.core.hazards import check_stranded_data
 from manager.overload.core.lag import check_evictions, check_overload
@@ -146,6 +148,8 @@ def _iter_report_checks(view: View, observed: Observations, now_ns: int) -> _Che
             reporter = ServiceReporter(view, service, changes, now_ns)
             problems = task_problems.get(service.id, ())
             yield "services", partial(_check_service, reporter, summaries, observed, problems)
+    if list_groups(view):
+        yield "replication groups", partial(check_replication, view, observed.lags, now_ns)
     yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
     yield "the gateway", partial(_check_gateway, view, observed.gateway_reports or {}, now_ns)
 

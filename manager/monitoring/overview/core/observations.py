@@ -11,6 +11,7 @@ from manager.monitoring.overview.core.cluster import (
     ManagerLink,
     Voter,
 )
+from manager.monitoring.overview.core.replication import Lags
 from manager.reporting.finding import FindingCheck
 from manager.reporting.traffic_verdicts import TrafficProblem
 from manager.state.core.query import View
@@ -46,6 +47,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     gateway_reports: Mapping[str, GatewayReport] | None = None
     health_reports: Mapping[str, HealthReport] = {}
     evidence: Mapping[str, Evidence] = {}
+    lags: Lags = {}
     now_s: float = 0.0
     member_ids: Collection[str] = ()
     wireguard: Observed | None = None

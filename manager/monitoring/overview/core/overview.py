@@ -14,6 +14,7 @@ from manager.monitoring.overview.core.cluster import (
     advise_on_quorum,
 )
 from manager.monitoring.overview.core.observations import Observations
+from manager.monitoring.overview.core.replication import list_group_statuses
 from manager.orchestrator.data_loss.core.hazards import list_cluster_risks
 from manager.state.core.query import View
 from manager.state.queries.compatibility import is_change_disabled
@@ -51,6 +52,9 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
         Advice=[*quorum_advice, *list_advice(view)],
         Checks=[*results.checks.values()],
+        Groups=list_group_statuses(view, observed.lags, is_stale=not observed.has_leader)[
+            :MAX_FINDINGS
+        ],
         IsGrouped=not is_change_disabled(view, GROUPED_FINDINGS),
     )
 

@@ -8,6 +8,7 @@ import pytest
 
 from manager.data.backups.loop import BackupLoop
 from manager.data.backups.start import back_up_volumes
+from manager.switchovers.loop import SwitchoverLoop
 from skep.api.types import volume_steps as steps
 from skep.api.types.backups import BackupRequest
 from skep.api.types.replication import MemberRole, ReplicationStatus
@@ -46,6 +47,11 @@ class _Nodes(Nodes):
         match step:
             case steps.OpenRepository():
                 return steps.RepositoryInfo("repository")
+            case steps.RunSwitchover():
+                world = self.world
+                world.primary = step.CandidateSlot
+                world.roles[world.primary] = MemberRole.STANDBY
+                world.clock.call_later(2, world.roles.clear)
             case steps.BackUpVolume():
                 self.world.backups.append((node_id, step))
                 return self.world.back_up(step.Volume, self.data[node_id, step.source], age_h=0)
@@ -73,6 +79,7 @@ class Groups(Restores):
             self.nodes = self.leader.tunnels = _Nodes(self)
         super().run_operations()
         self.leader._spawn(BackupLoop(self.leader.store, self.clock).run())
+        self.leader._spawn(SwitchoverLoop(self.leader.store, self.clock, self.nodes.open).run())
 
     def home(self, slot):
         return self.homes[f"shop_db.{slot}"]

@@ -307,6 +307,18 @@ export interface Grant {
   Entitlements?: Array<"host-paths" | "privileged" | "security-options" | "host-namespaces" | "devices" | "no-limits" | "host-networking" | "daemon-requests" | "all-images">;
 }
 
+export interface GroupMemberStatus {
+  Name: string;
+  Node: string;
+  State: "primary" | "synced" | "unsynced" | "standby" | "missing" | "unknown";
+  LagBytes: number | null;
+}
+
+export interface GroupStatus {
+  Service: string;
+  Members: Array<GroupMemberStatus>;
+}
+
 export interface Hazard {
   Kind: string;
   Object: string;
@@ -376,6 +388,12 @@ export interface ListedCopy {
   KeptAt: string;
 }
 
+export interface ListedStandby {
+  Node: string;
+  Time: string;
+  Problem: string;
+}
+
 export interface ListedVolume {
   Name: string;
   Stack: string;
@@ -388,6 +406,7 @@ export interface ListedVolume {
   BackupProblem: string;
   LastProven: string;
   IsFilesOnly: boolean;
+  Standby: ListedStandby;
 }
 
 export interface ManagerReport {
@@ -546,6 +565,7 @@ export interface Overview {
   Hazards: Array<Hazard>;
   Advice: Array<StatusAdvice>;
   Checks: Array<StatusCheck>;
+  Groups: Array<GroupStatus>;
   IsGrouped: boolean;
 }
 

@@ -26,6 +26,7 @@ export const VOLUME_COLUMNS: Column<ListedVolume>[] = [
     kind: "text",
     cell: ({ Copies }) => joinNames(Copies.map(formatCopy)),
   },
+  { title: "Standby", cell: (volume) => <Standby volume={volume} /> },
   { title: "Last backup", cell: (volume) => <Backup volume={volume} /> },
   { title: "Proven", cell: (volume) => <Proof volume={volume} /> },
 ];
@@ -83,6 +84,19 @@ export function Backup({ volume: { LastBackup, BackupProblem } }: { volume: List
     <span class="row">
       {LastBackup ? <RelativeTime time={LastBackup} /> : <span class="muted">never</span>}
       {BackupProblem && <Badge state={BackupProblem.replace(/^backup-/, "")} tone="bad" />}
+    </span>
+  );
+}
+
+/** The node and the age of a volume's standby copy. */
+export function Standby({ volume }: { volume: ListedVolume }) {
+  const { Node, Time, Problem } = volume.Standby ?? {};
+  if (!Node && !Problem) return <span class="muted">{NONE}</span>;
+  return (
+    <span class="row">
+      {Node && <ObjectLink kind="node" name={Node} />}
+      {Time ? <RelativeTime time={Time} /> : <span class="muted">no copy yet</span>}
+      {Problem && <Badge state={Problem.replace(/^standby-/, "")} tone="warning" />}
     </span>
   );
 }

@@ -40,6 +40,19 @@ def test_backup_reads_the_primary_under_one_name_whichever_node_is_down(groups, 
     assert history == [("shop_rows", "old"), ("shop_rows", "newest")]
 
 
+def test_single_server_restores_the_backup_of_its_former_group(groups):
+    groups.primary = 2
+    groups.write("of the group")
+    groups.take_backup()
+    groups.write("later")
+    home = groups.run(app("db", volume("shop_rows")))
+
+    restore = groups.restore("shop_rows", Replace=True)
+
+    assert (restore.phase, restore.group) == (Phase.COMPLETED, None)
+    assert groups.read(home)["shop_rows"] == "of the group"
+
+
 def test_schedule_covers_the_group_once_and_ends_the_advice(groups):
     assert [advice.Names for advice in list_advice(groups.view)] == [["shop_rows"]]
 

@@ -14,6 +14,7 @@ import { Table } from "~/ui/Table";
 import { RelativeTime } from "~/ui/Time";
 import { Problems } from "~/widgets/Findings";
 import { LoadCharts } from "~/widgets/LoadCharts";
+import { MembersCard } from "~/widgets/Members";
 import { TaskList } from "~/widgets/TaskList";
 import {
   getErrorPercent,
@@ -43,6 +44,7 @@ export function ServiceOverview({ service }: Props) {
       {own?.TrafficReason && <Notice tone="neutral">Traffic: {own.TrafficReason}</Notice>}
       <TrafficCharts services={stats.data?.Items} />
       {own && <RevisionTraffic service={service} stats={own} />}
+      <MembersCard service={Name} />
       <ServiceVolumesCard service={service} />
       {useMay()("list task", Stack) && (
         <TaskList

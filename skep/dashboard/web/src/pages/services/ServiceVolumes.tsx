@@ -5,7 +5,7 @@ import { useQuery } from "~/state/query";
 import { Card } from "~/ui/layout";
 import { Table } from "~/ui/Table";
 import { Hazards } from "~/widgets/Hazards";
-import { Backup, useVolumes } from "~/widgets/volumes";
+import { Backup, Standby, useVolumes } from "~/widgets/volumes";
 
 const PLACEMENTS: Record<string, string> = {
   home: "not chosen yet",
@@ -38,6 +38,13 @@ export function ServiceVolumesCard({ service }: { service: ServiceSummary }) {
             { title: "Home", cell: ({ Home, Placement }) => Home || PLACEMENTS[Placement] },
             { title: "Copies", cell: formatCopies },
             { title: "Size", kind: "number", cell: (row) => formatBytes(findListed(row)?.Size) },
+            {
+              title: "Standby",
+              cell(row) {
+                const volume = findListed(row);
+                return volume && <Standby volume={volume} />;
+              },
+            },
             {
               title: "Last backup",
               cell(row) {
