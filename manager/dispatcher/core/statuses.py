@@ -14,6 +14,7 @@ from skep.api.anonymous_volumes import MAX_IMAGE_VOLUMES, is_anonymous_volume_na
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.readiness import MAX_PORTS
+from skep.api.types.replication import ReplicationStatus
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.printable import sanitize_line
 from skep.process.times import from_api_time, to_api_time
@@ -70,7 +71,7 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
         raise ForeignTask(task.id, node_id)
     old_status = task.status
     if status.State < old_status.State:
-        return task
+        return _with_unknown_role(task)
     if status.State > TaskState.RUNNING and status.State is old_status.State:
         return task
     timestamp_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
@@ -82,6 +83,13 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
             status, UnnamedVolumes=_filter_anonymous_volumes(task, status.UnnamedVolumes)
         )
     return record_progress(apply_status(task, status, now_ns), now_ns)
+
+
+def _with_unknown_role(task: Task) -> Task:
+    """Withdraw the role of a member that starts again, since a power cut has lost its state."""
+    if task.status.Replication in (None, ReplicationStatus()):
+        return task
+    return replace(task, status=replace(task.status, Replication=ReplicationStatus()))
 
 
 def limit_readiness(status: TaskStatus, schema: int) -> TaskStatus:

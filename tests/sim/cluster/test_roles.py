@@ -3,8 +3,12 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
+from agent.executor.task_storage import TaskRecord
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
+from skep.process.tasks import wait_forever
 from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
@@ -139,3 +143,21 @@ async def test_dependent_is_deployed_while_a_member_is_down(cluster):
     assert await deploy(cluster, build_stack_group(), labels=labels, VERSION=2) == ""
 
     assert [web.variables["VERSION"] for _, web in cluster.list_running("site_web")] == ["2"]
+
+
+@simulated(managers=1, workers=2)
+async def test_role_is_unknown_while_a_power_cut_makes_a_task_start_again(cluster):
+    group = await create_group(cluster)
+    member, machine = next((c, m) for c, m in group.machines.items() if m is not cluster.leader)
+    record = (await machine.task_records.load()).tasks[member.task_id]
+    machine.power_off()
+    # The disk has lost the task's last state, and the container never becomes healthy again.
+    status = replace(record.status, State=TaskState.READY)
+    await machine.task_records.put([TaskRecord(record.task, status)], ())
+    machine.engine.wait_healthy = lambda _container_id: wait_forever()
+
+    machine.power_on()
+    await asyncio.sleep(15)
+
+    assert member.is_running
+    assert (await read_roles(cluster))[get_slot(member) - 1] == "unknown"
