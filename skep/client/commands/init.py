@@ -26,7 +26,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--skip",
         action="append",
-        choices=("health", "http", "backups"),
+        choices=("database", "health", "http", "backups"),
         default=[],
         help="leave out these proposals; may be repeated",
     )
@@ -81,7 +81,8 @@ def _format_diff(draft: Draft, file: str) -> Iterator[str]:
 
 
 INIT = Command(
-    description="Propose the health checks, HTTP settings and backups that a compose file lacks, "
+    description="Propose the declarations of databases, health checks, HTTP settings and backups "
+    "that a compose file lacks, "
     "as a diff with reasons. It needs no cluster.\n\n"
     "With --write, it adds the lines to compose.yaml, or to the last file of -c. Comments and "
     "layout stay as they are.",
