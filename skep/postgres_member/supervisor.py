@@ -137,6 +137,11 @@ class MemberSupervisor:
     def _seed(self) -> None:
         log("founding the group")
         if not self._data.has_data():
+            if self._environment.get("SKEP_GROUP_HAS_DATA"):
+                raise Refusal(
+                    "the group has had a database, but no member has it now: restore a backup "
+                    "with `skep volume restore`"
+                )
             seed.initialize(self._config, self._data, self._environment, self._stop)
             self._monitor.settings = load_settings(self._config)
         seed.prepare(self._data, self._monitor.verifier)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from manager.data.core.locations import may_list
 from manager.data.operations.core.machine import request_cancellation
+from manager.data.operations.core.members import compute_primary_timeout_s
 from manager.data.operations.core.tasks import START_TIMEOUT_S, list_tasks
 from manager.data.operations.loop import OperationLoop
 from manager.orchestrator.claims.core.consumers import State
@@ -96,7 +97,8 @@ def _describe_progress(operation: VolumeOperation, tasks: list[Task]) -> str:
         task.status.State is TaskState.STARTING for task in tasks
     )
     if awaits_health and fallback and fallback.volumes and not fallback.broken_slots:
-        return f"{message} (rolls back unless healthy within {START_TIMEOUT_S / 60:g} minutes)"
+        timeout_s = compute_primary_timeout_s(operation) if restore.group else START_TIMEOUT_S
+        return f"{message} (rolls back unless healthy within {timeout_s / 60:g} minutes)"
     return message
 
 

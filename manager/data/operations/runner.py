@@ -12,7 +12,12 @@ from msgspec.structs import replace
 
 from manager.data.operations.cleanups import finish_cleanups, try_cleanups
 from manager.data.operations.core.machine import end_operation, stop_tasks, switch_claims
-from manager.data.operations.core.members import explain_members
+from manager.data.operations.core.members import (
+    CLONE_TIMEOUT_S,
+    compute_primary_timeout_s,
+    end_fallback,
+    explain_members,
+)
 from manager.data.operations.core.pulls import create_pull_tasks, explain_pulls
 from manager.data.operations.core.tasks import (
     START_TIMEOUT_S,
@@ -38,7 +43,6 @@ RETRY_TIMEOUT_S: Final = 120.0
 HELD_RETRY_TIMEOUT_S: Final = 20.0
 """The same while the tasks are stopped: a failure starts them again."""
 _WAIT_TIMEOUT_S: Final = 3600.0
-_CLONE_TIMEOUT_S: Final = 6 * 3600.0
 _CLONE_POLL_S: Final = 1.0
 _TRIAL_TIMEOUT_S: Final = 30.0
 _CLEANUP_TIMEOUT_S: Final = 10.0
@@ -148,9 +152,12 @@ class Runner:
             return explain_members(view, run.operation, now_ns, needs_standbys=needs_standbys)
 
         wait_while = partial(run.wait_while, interval_s=_CLONE_POLL_S)
-        await wait_while(partial(explain, needs_standbys=False), START_TIMEOUT_S)
+        await wait_while(
+            partial(explain, needs_standbys=False), compute_primary_timeout_s(run.operation)
+        )
+        await run.update(end_fallback)
         is_cloning = not run.operation.rollback_cause
-        await wait_while(explain, _CLONE_TIMEOUT_S if is_cloning else START_TIMEOUT_S)
+        await wait_while(explain, CLONE_TIMEOUT_S if is_cloning else START_TIMEOUT_S)
         await self._driver.confirm_start(run)
         await wait_while(explain, START_TIMEOUT_S)
 

@@ -20,6 +20,7 @@ from manager.orchestrator.claims.core.discards import record_discard
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.member_data import (
     MemberData,
+    check_not_dissolving,
     explain_no_clone,
     find_claim_member,
     list_member_data,
@@ -138,6 +139,7 @@ async def release_claim(env: ClusterEnv, name: str) -> list[str]:
 
     def change(tx: Transaction) -> list[str]:
         claims = _resolve_or_claim(tx, name, env.rights)
+        check_not_dissolving(tx, claims)
         member = find_claim_member(tx, claims)
         is_replicated = member is not None and get_replicas(member.service.spec) > 0
         if member is not None and is_replicated:

@@ -33,6 +33,11 @@ GENERATION_LABEL: Final = "internal.skep.group-generation"
 
 GENERATION_VARIABLE: Final = "SKEP_GROUP_GENERATION"
 
+HAS_DATA_LABEL: Final = "internal.skep.group-has-data"
+"""Marks a member whose group has had a primary. The container gets `HAS_DATA_VARIABLE`."""
+
+HAS_DATA_VARIABLE: Final = "SKEP_GROUP_HAS_DATA"
+
 WARNING_HEADER: Final = "Skep-Warning"
 """The response header for warnings about moving or releasing a claim, as percent-encoded lines."""
 

@@ -2,14 +2,43 @@
 
 from __future__ import annotations
 
-from manager.data.operations.core.tasks import assess_start, is_stable
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.data.operations.core.tasks import START_TIMEOUT_S, assess_start, is_stable
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import has_joined
 from manager.orchestrator.core.replicated import get_replicas
+from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.replication import find_primary, is_replication_group, list_members
 from skep.api.errors import Conflict
+from skep.process.times import MINUTE_NS
+
+CLONE_TIMEOUT_S: Final = 6 * 3600.0
+
+
+def compute_primary_timeout_s(operation: VolumeOperation) -> float:
+    """Return how long a group may lack a primary, which can be unhealthy until its first clone.
+
+    A rollback ends the outage, so it must come soon. A clone is faster than a fetch and a load.
+    """
+    restore = operation.restore
+    if operation.rollback_cause:
+        return START_TIMEOUT_S
+    if restore is None or restore.fallback is None or restore.skips_rollback:
+        return CLONE_TIMEOUT_S
+    minutes = (operation.stopped_ns - operation.meta.created_ns) // MINUTE_NS
+    return START_TIMEOUT_S + 2 * 60 * max(minutes, 0)
+
+
+def end_fallback(_tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    """Rule out a rollback, since a primary may acknowledge writes from now on."""
+    if operation.restore is None or operation.rollback_cause:
+        return operation
+    return replace(operation, restore=replace(operation.restore, fallback=None))
 
 
 def explain_members(

@@ -178,9 +178,13 @@ def _choose_seed(state: State, survivors: Sequence[MemberData], ref: str) -> Mem
     if len(seeds) != 1:
         names = ", ".join(member.name for member in survivors) or "none"
         raise Conflict(f"--rebuild needs one of the members that are left: {names}")
-    if not all(_is_filled(state, seeds[0], volume) for volume in seeds[0].replicated.values()):
-        raise Conflict(f"{seeds[0].name} is not known to have a whole copy: add --from-backups")
-    return seeds[0]
+    [seed] = seeds
+    if ref != seed.name and not all(_is_filled(state, seed, v) for v in seed.replicated.values()):
+        raise Conflict(
+            f"{seed.name} is not known to have a whole copy: add --from-backups, or try its data "
+            f"with `--rebuild {seed.name}`"
+        )
+    return seed
 
 
 def _is_filled(state: State, member: MemberData, volume: str) -> bool:

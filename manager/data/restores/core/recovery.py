@@ -31,6 +31,7 @@ from manager.data.restores.core.standby import (
 from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
+from manager.orchestrator.claims.core.member_data import check_not_dissolving
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
@@ -144,6 +145,7 @@ def plan_group(tx: Transaction, request: GroupRequest) -> tuple[RestorePlan, str
     """
     group = request.group
     _check_unchanged(tx, request)
+    check_not_dissolving(tx, group.claims)
     volumes, copies, plan = _choose_volumes(tx, request)
     given_up = [source for source in group.sources if source in request.without]
     if plan.Problems or not (volumes or given_up or group.slots):

@@ -26,7 +26,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.restore import Fallback, GroupRestore, Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
-from manager.state.queries.replication import find_primary, is_replication_group, list_members
+from manager.state.queries.replication import is_replication_group, list_members
 from skep.api.types.tasks import TaskState
 
 
@@ -133,8 +133,7 @@ def _explain_no_group_rollback(state: State, group: GroupRestore, fallback: Fall
     service = state.services.get(group.service_id)
     if service is None or service.is_removed or not is_replication_group(service.spec):
         return "its service has changed"
-    members = list_members(state, service)
-    if find_primary(members) and any(member.is_synced for member in members):
+    if any(member.is_primary for member in list_members(state, service)):
         return "the group works on it, and may have acknowledged writes"
     is_broken = len(fallback.broken_slots) >= len(group.slots)
     return "no member worked on the old data either" if is_broken else ""

@@ -13,6 +13,7 @@ from manager.data.restores.core.snapshots import StoredSnapshot, render_snapshot
 from manager.data.restores.core.volumes import build_new_claim
 from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.member_data import check_not_dissolving
 from manager.services.core.backup_admission import is_database_of
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
@@ -33,6 +34,7 @@ def start_restore(
 
     The claims come first, because only a claim's tasks can be stopped, and kept from starting.
     """
+    check_not_dissolving(tx, group.claims)
     if not group.slots and (member := next((c for c in group.claims if c.last_role), None)):
         raise Conflict(
             f"{member.name} was a member of a replication group, whose other members would undo "

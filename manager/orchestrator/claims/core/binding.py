@@ -88,9 +88,11 @@ from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
     GENERATION_LABEL,
+    HAS_DATA_LABEL,
     KEEPS_ANONYMOUS_LABEL,
     format_claim_names,
 )
+from skep.api.types.replication import MemberRole
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
@@ -176,6 +178,8 @@ def _hand_over_data(tx: Transaction, consumer: VolumeConsumer, task: Task) -> di
         return labels | expect_first_start(tx, consumer, task)
     # No first start is expected: a member's new volume may be filled from another member.
     record_member(tx, claim)
+    if tx.claims.require(claim.id).last_role is not MemberRole.UNKNOWN:
+        labels[HAS_DATA_LABEL] = ""
     generation = get_generation(tx, consumer)
     return labels | ({GENERATION_LABEL: str(generation)} if generation else {})
 

@@ -32,6 +32,7 @@ from manager.state.queries.replication import (
 )
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.volume_ids import is_same_volume
+from skep.api.errors import Conflict
 from skep.api.labels.table.replication import REPLICATION_PRIMARY, REPLICATION_SYNCED
 from skep.api.labels.volume_use import is_member_state
 from skep.api.types.replication import MemberRole
@@ -142,6 +143,17 @@ def explain_no_clone(state: State, service: Service, slots: Collection[int]) -> 
     if primary is None or not primary.is_up or primary.slot in slots:
         return f"no other member is known to be the one primary of {name}"
     return ""
+
+
+def check_not_dissolving(state: State, claims: Iterable[Claim]) -> None:
+    """Refuse to treat a member as a single server before its group ends. Errors: Conflict."""
+    for claim in (claim for claim in claims if claim.last_role is not None):
+        service = state.unfiltered.services.find(name=claim.service_name)
+        if service and service.group is not None and not is_replication_group(service.spec):
+            raise Conflict(
+                f"{claim.name} is still a member of a replication group, whose other members may "
+                f"have newer data: first deploy {claim.service_name} as a group again"
+            )
 
 
 def _build_member_data(state: State, service: Service, consumer: VolumeConsumer) -> MemberData:

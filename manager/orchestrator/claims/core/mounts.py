@@ -18,6 +18,8 @@ from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     GENERATION_LABEL,
     GENERATION_VARIABLE,
+    HAS_DATA_LABEL,
+    HAS_DATA_VARIABLE,
     KEEPS_ANONYMOUS_LABEL,
     VolumeUse,
 )
@@ -113,6 +115,8 @@ def rewrite_claimed_mounts(task: Task) -> TaskSpec:
 
     if generation := labels.get(GENERATION_LABEL):
         container = replace(container, Env=[*container.Env, f"{GENERATION_VARIABLE}={generation}"])
+    if HAS_DATA_LABEL in labels:
+        container = replace(container, Env=[*container.Env, f"{HAS_DATA_VARIABLE}=1"])
     mounts = [*map(rewrite, container.Mounts)]
     return replace(task.spec, ContainerSpec=replace(container, Mounts=mounts))
 

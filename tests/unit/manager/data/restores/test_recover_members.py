@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from manager.orchestrator.claims.core.mounts import rewrite_claimed_mounts
+from manager.state.queries.replication import list_members
 from manager.state.queries.volume_ids import (
     find_backup_record,
     is_backup_outdated,
@@ -15,6 +17,8 @@ from tests.unit.manager.data.groups import (
     ROWS,
     groups_fixture,  # noqa: F401 - a fixture
 )
+from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.stacks.harness import stack
 
 
 def lose(groups, *slots):
@@ -98,6 +102,8 @@ def test_rebuild_forms_a_new_group_and_says_what_is_lost(groups, slots, use_copi
     assert plan.Problems == []
     assert (groups.finish(plan).phase, groups.rows) == (Phase.COMPLETED, [text] * 3)
     assert plan.Warnings[0].endswith("are lost")
+    for member in list_members(groups.view, groups.get("db")):
+        assert "SKEP_GROUP_HAS_DATA=1" in rewrite_claimed_mounts(member.task).ContainerSpec.Env
     assert len({*map(groups.home, ROWS)}) == 3
 
 
@@ -124,6 +130,19 @@ def test_member_that_the_group_needs_is_not_emptied(groups):
     for slot in (1, 2):
         with pytest.raises(Conflict, match="keeps its data"):
             groups.start_recovery(Member=f"shop_db.{slot}")
+
+
+def test_member_gets_no_snapshot_while_its_group_goes_back_to_one_server(groups):
+    groups.primary, groups.stuck = 2, {1}
+    groups.wait(1)
+    groups.start(stack(app("db", volume("shop_rows"))))
+    groups.wait(5)
+
+    [plan] = groups.recover(lose(groups, 1)).Groups
+
+    assert "first deploy shop_db as a group again" in plan.Problems[0]
+    with pytest.raises(Conflict, match="as a group again"):
+        groups.release("shop_db.1")
 
 
 def test_bad_names_and_members_of_other_scopes_are_refused(groups):

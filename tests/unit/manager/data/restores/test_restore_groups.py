@@ -103,6 +103,21 @@ def test_new_leader_completes_the_switch(groups):
     assert (groups.finish(plan).phase, groups.rows) == (Phase.COMPLETED, ["old"] * 3)
 
 
+def test_group_that_has_had_a_primary_keeps_its_new_writes(groups):
+    groups.stuck = {3}
+    plan = groups.start_restore("shop_rows", Replace=True)
+    groups.wait(15)
+    groups.write("acknowledged")
+
+    groups.plan_crashes("v1", 0.1)
+    for agent in groups.agents.values():
+        agent.kill_all()
+
+    restore = groups.finish(plan)
+    assert (restore.phase, restore.rollback_cause) == (Phase.FAILED, "")
+    assert groups.rows[:2] == ["acknowledged"] * 2
+
+
 def test_partial_restores_are_refused(groups):
     for name, fields, error in [
         ("shop_rows", {}, "all members of shop_db: add --replace"),
