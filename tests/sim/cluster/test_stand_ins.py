@@ -15,12 +15,13 @@ from tests.sim.cluster.world import wait_until
 API = "api"
 
 
-async def create_api(cluster, tasks_per_node=1, labels=None, **template):
+async def create_api(cluster, tasks_per_node=1, labels=None, ports=(), **template):
     """Spread a service over all machines; return its tasks' ids."""
     replicas = tasks_per_node * len(cluster.machines)
     spec = {
         "Name": API,
         "Labels": labels or {},
+        "EndpointSpec": {"Ports": ports},
         "Mode": {"Replicated": {"Replicas": replicas}},
         "TaskTemplate": {"ContainerSpec": {"Image": "api:1"}, **template},
     }
@@ -158,6 +159,20 @@ async def test_stand_in_does_not_advance_an_update(cluster):
     assert await wait_until(lambda: list_running(cluster) == before, 20)
 
 
+@simulated(managers=1, workers=2)
+async def test_stable_and_canary_tasks_get_stand_ins_of_their_own_version(cluster):
+    labels = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "90:pause,100"}
+    await create_api(cluster, labels=labels, ports=[{"TargetPort": 80}])
+    await update_api(cluster, "api:2")
+    await asyncio.sleep(20)
+    before = list_running(cluster)
+
+    await (await cut_until_stand_in_runs(cluster, cluster["w2"]))
+
+    assert list_images(cluster) == ["api:1"] * 4 + ["api:2"] * 4
+    assert await wait_until(lambda: list_running(cluster) == before, 20)
+
+
 @pytest.mark.parametrize("order", ["start-first", "stop-first"])
 @simulated(managers=1, workers=2)
 async def test_update_replaces_both_a_task_and_its_stand_in(cluster, order):
@@ -217,6 +232,17 @@ async def test_node_that_a_peer_reaches_gets_no_stand_in(cluster):
 @simulated(managers=1, workers=2, spec={"Dispatcher": {"HeartbeatPeriod": 6 * 10**9}})
 async def test_longer_heartbeat_period_turns_stand_ins_off(cluster):
     await assert_no_stand_ins(cluster, faults.isolate(cluster, cluster["w2"], 10))
+
+
+@simulated(managers=1, workers=2)
+async def test_leader_that_has_stalled_starts_no_stand_ins(cluster):
+    async def stall_and_lose_node():
+        cluster["w2"].power_off()
+        cluster["m1"].manager.process.freeze()
+        await asyncio.sleep(1.5)
+        cluster["m1"].manager.process.thaw()
+
+    await assert_no_stand_ins(cluster, stall_and_lose_node())
 
 
 @pytest.fixture
