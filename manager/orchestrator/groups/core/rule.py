@@ -28,7 +28,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.group import MemberWait
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
-from manager.state.queries.replication import GroupMember, is_group_task
+from manager.state.queries.replication import GroupMember, is_group_task, is_replication_group
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.labels.table.replication import REPLICATION_SWITCHOVER
 from skep.api.types.tasks import TaskState
@@ -148,7 +148,10 @@ def hold_for_member(group: Group, member: GroupMember) -> Hold:
         if is_up(node):
             return Hold(MemberWait(f"waits for a report on {name} from {host}"))
         verb = "recover" if member.slot in group.wanted_slots else "rm"
-        remedy = f"bring it back, or use `skep node {verb} {host}`"
+        # Only a group recovers a member from the other members, and not from a backup.
+        is_dissolving = verb == "recover" and not is_replication_group(group.service.spec)
+        first = "deploy the service as a group again, and " if is_dissolving else ""
+        remedy = f"bring it back, or {first}use `skep node {verb} {host}`"
         return hold_for_user(f"waits for {name} on {host}, which is down: {remedy}")
     if is_refused_by_scheduler(task):
         return hold_for_user(f"waits for {name}, which cannot start: {task.status.Err}")
