@@ -27,6 +27,7 @@ from manager.state.objects.rollout import FULL_SHARE, Analysis, Rollout, Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.mounts import list_mounts
 from manager.state.queries.revisions import get_revision, record_revision, revisions_of
 from manager.state.queries.rollouts import (
     active_rollout,
@@ -37,10 +38,12 @@ from manager.state.queries.rollouts import (
 )
 from manager.state.queries.secret_versions import describe_older_versions
 from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
+from skep.api.labels.backups import strip_backup_labels
+from skep.api.labels.standby_copies import get_standby_labels
 from skep.api.labels.table.rollouts import Strategy
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.services import UpdateState, UpdateStatus
+from skep.api.types.services import ServiceSpec, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
@@ -69,13 +72,22 @@ def record_service_change(
         if rollout is not None:  # no new revision: the rollout continues
             _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
         return
-    if rollout is None and is_reload(before.spec, after.spec):
-        return  # the service reloads in place, so there are no new tasks to serve as canaries
+    if rollout is None and (
+        is_reload(before.spec, after.spec) or _changes_only_standby(before.spec, after.spec)
+    ):
+        return  # the tasks stay, so there are no new tasks to serve as canaries
     stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
         if rollout is not None and stable == rollout.stable and keeps_secrets(tx, after):
             _copy_rotation_to_stable(tx, before, after, stable)
         _start_rollout(tx, after, stable, revisions[-1].number)
+
+
+def _changes_only_standby(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether an update changes the standby copies of volumes, and replaces no task."""
+    before, after = ([*map(get_standby_labels, list_mounts(s.TaskTemplate))] for s in (old, new))
+    stripped = (replace(s, TaskTemplate=strip_backup_labels(s.TaskTemplate)) for s in (old, new))
+    return before != after and has_same_tasks(*stripped)
 
 
 def _copy_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
