@@ -21,7 +21,7 @@ services:
       secrets: {change-mode: none} # the shop reads its secret for each query
   worker:
     <<: *shop
-    command: [shop, worker]
+    command: [shop, worker, --requeue]
     volumes: ["uploads:/uploads"]
     depends_on: *needs
     x-skep:
@@ -38,16 +38,15 @@ services:
     volumes:
       - pgdata:/var/lib/postgresql/data
       - ./users.sql:/docker-entrypoint-initdb.d/users.sql:ro
-    healthcheck: {test: "pg_isready -h 127.0.0.1", interval: 2s}
+    x-skep: {database: postgres} # brings a health check, and dumps for backups
   redis:
     image: redis:8
-    command: [redis-server, --appendonly, "yes", --protected-mode, "no"]
-    volumes: ["queue:/data"]
+    command: [redis-server, --save, "", --protected-mode, "no"]
+    tmpfs: /data # the worker refills a lost queue, so Redis can start on any node
 volumes:
   uploads:
     x-skep: {volume: shared} # two releases may write to it at once
   pgdata:
-  queue:
 secrets:
   db_password: {file: db-password.txt}
   database_url: {file: database-url.txt}

@@ -3,6 +3,7 @@
 
 An order is an upload, a row and a queued job. The worker reads the upload, and marks the row as
 shipped. So an order ships only if all three stores keep their data, and the volume is shared.
+With `shop worker --requeue`, the queue may be lost: the worker refills it from the rows.
 """
 
 import os
@@ -11,11 +12,13 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 RELEASE = "1"
 VERSION = os.environ.get("VERSION", RELEASE)
 UPLOADS = "/uploads"
+REQUEUE_INTERVAL_S = 10
 STOPPING = threading.Event()
 
 
@@ -46,11 +49,28 @@ def call_redis(command):
             return replies.readline().strip() if reply.startswith("$") else reply[1:]
 
 
+def read_upload(number):
+    """Return the upload of an order, or None if it is missing."""
+    try:
+        with open(f"{UPLOADS}/{number}") as upload:
+            return upload.read()
+    except FileNotFoundError:
+        return None
+
+
 class Handler(BaseHTTPRequestHandler):
-    """`GET /` answers with the version, and `POST /NUMBER` places an order."""
+    """`POST /NUMBER` places an order, and `GET /NUMBER` returns its upload.
+
+    Any other `GET` answers with the version.
+    """
 
     def do_GET(self):
-        self._answer(200, VERSION)
+        if not self.path[1:].isdecimal():
+            self._answer(200, VERSION)
+        elif (photo := read_upload(int(self.path[1:]))) is None:
+            self._answer(404, "no such upload")
+        else:
+            self._answer(200, photo)
 
     def do_POST(self):
         number = int(self.path[1:])
@@ -60,7 +80,8 @@ class Handler(BaseHTTPRequestHandler):
                 upload.write(photo)
                 upload.flush()
                 os.fsync(upload.fileno())  # or a power cut could leave a row without its upload
-            query(f"insert into orders (number) values ({number})")
+            # A customer may repeat an order whose answer was lost.
+            query(f"insert into orders (number) values ({number}) on conflict do nothing")
             call_redis(f"RPUSH orders {number}")
         except OSError as error:
             print(f"order {number} failed: {error}", file=sys.stderr, flush=True)
@@ -93,15 +114,22 @@ def serve():
         server.shutdown()
 
 
-def work():
-    """Ship orders. A job leaves the queue only after its work is stored."""
+def work(*options):
+    """Ship orders. A job leaves the queue after its work is stored, or if its upload is missing."""
+    requeue_at = 0
     while not STOPPING.is_set():
         try:
             if (number := call_redis("LINDEX orders 0")) is not None:
-                with open(f"{UPLOADS}/{number}") as upload:
-                    query(f"update orders set shipped = '{upload.read()}' where number = {number}")
+                if (photo := read_upload(number)) is None:
+                    print(f"order {number} has no upload", file=sys.stderr, flush=True)
+                else:
+                    query(f"update orders set shipped = '{photo}' where number = {number}")
                 call_redis(f"LREM orders 1 {number}")
                 continue
+            if "--requeue" in options and time.monotonic() >= requeue_at:
+                for number in query("select number from orders where shipped is null").split():
+                    call_redis(f"RPUSH orders {number}")
+                requeue_at = time.monotonic() + REQUEUE_INTERVAL_S
         except OSError as error:
             print(error, file=sys.stderr, flush=True)
         STOPPING.wait(0.5)

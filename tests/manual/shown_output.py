@@ -13,7 +13,7 @@ _OMISSION = "..."
 # What differs from run to run, and the text that stands for it.
 _VARYING = {
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC|\[\d+:\d\d\]|(\d+m )?\d+[sm] old|[\d.]+ m?s\b": "TIME",
-    r"\b[a-z0-9]{25}\b|(?<=snapshot )\w{8}|(?<=replaced-)\w{8}|\b\w{12}(?= +TIME)": "ID",
+    r"\b[a-z0-9]{25}\b|(?:(?<=snapshot )|(?<=dump )|(?<=replaced-))\w{8}|\b\w{12}(?= +TIME)": "ID",
     r"\b(node|host)\d\b": "NODE",
     r"\b(Leader|Reachable) +\S+": "MANAGER VERSION",
     r" \([0-9a-f]{7}(-dirty)?\)": "",  # a commit, which a source archive lacks

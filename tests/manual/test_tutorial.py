@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.application.images import save_hub_images
+from tests.integration.application.images import make_hub_images
+from tests.integration.failover.images import make_member_bases
+from tests.integration.node.images import docker_archive
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
 from tests.manual.shown_output import list_differences
@@ -39,9 +41,27 @@ touch stop; wait $customer
 sort -u statuses
 [ "$tasks" = "$({_LIST_TASKS})" ] || echo 'a task was replaced'
 """
-_ORDER_FAILS = "curl -fs -m 30 -o /dev/null -d photo $shop/99 || echo refused"
+_START_CUSTOMERS = """
+rm stop; customers=
+for node in 1 2 3; do
+    for ((number = node * 100000; ; number++)); do
+        [ ! -e stop ] || break
+        ! curl -fs -m 10 -o /dev/null -d photo 10.199.0.1$node:8080/$number || echo $number
+        sleep 1
+    done >acknowledged.$node &
+    customers+=" $!"
+done
+"""
+_COUNT_LOST_ORDERS = """
+touch stop; wait $customers
+for node in 1 2 3; do [ -s acknowledged.$node ]; done
+skep exec web shop sql 'select number from orders' | sort >rows
+sort acknowledged.* | comm -23 - rows | wc -l
+unshipped='select count(*) from orders where number < 100 and shipped is null'
+until [ "$(skep exec web shop sql "$unshipped")" = 0 ]; do sleep 1; done
+"""
 _ORDER_IN_STAGING = """
-curl -fs -o /dev/null -d photo ${shop/8080/8081}/7
+curl -fs -o /dev/null -d photo ${shop/8080/8081}/8
 for stack in shop staging; do
     skep run ${stack}_web shop sql 'select number from orders where number < 100 order by 1' | xargs
 done
@@ -68,12 +88,11 @@ class Step:
 
 
 def list_steps(home: Path) -> list[Step]:
-    load_hub_images = Step(f"docker load -q -i {home}/hub.tar >/dev/null", "")
     return [
         # The tutorial edits the shop, so a copy takes its place.
         Step(f"mount --bind {home}/shop examples/shop", ""),
         Step(example("first-deploy.md", "cluster")),
-        load_hub_images,
+        Step(f"docker load -q -i {home}/hub.tar >/dev/null", ""),
         Step(example("first-deploy.md", "deploy")),
         Step(example("first-deploy.md", "order")),
         Step(example("first-deploy.md", "claims")),
@@ -96,23 +115,24 @@ def list_steps(home: Path) -> list[Step]:
         Step(example("first-backup.md", "back-up")),
         Step(example("first-backup.md", "restore")),
         Step(example("first-backup.md", "check")),
-        Step(example("lost-node.md", "kill"), exit_code=1),
-        Step(_ORDER_FAILS, "refused\n"),
-        Step(example("lost-node.md", "return")),
-        Step(example("lost-node.md", "recover")),
+        Step(_START_CUSTOMERS, ""),
+        Step(example("lost-node.md", "protect")),
+        Step(example("lost-node.md", "functions")),
+        Step(example("lost-node.md", "kill")),
         Step(example("lost-node.md", "check")),
-        load_hub_images,  # another node may build now
+        Step(_COUNT_LOST_ORDERS, "0\n"),
         Step(example("staging.md", "deploy")),
         Step(example("staging.md", "copy")),
         Step(example("staging.md", "password")),
-        Step(_ORDER_IN_STAGING, "1 2 3 4 6\n1 2 3 4 7\nphoto"),
+        Step(_ORDER_IN_STAGING, "1 2 3 4 5 6 7\n1 2 3 4 8\nphoto"),
         Step(example("lost-node.md", "down")),
     ]
 
 
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1500)
 def test_tutorial_keeps_the_orders_and_prints_what_its_pages_show(tmp_path: Path) -> None:
-    (tmp_path / "hub.tar").write_bytes(save_hub_images())
+    python, _, redis = make_hub_images()
+    (tmp_path / "hub.tar").write_bytes(docker_archive([python, redis, *make_member_bases()]))
     shutil.copytree(ROOT / "examples/shop", tmp_path / "shop")
     (tmp_path / "shop/staging.yaml").write_text(example("staging.md", "staging.yaml"))
     steps = list_steps(tmp_path)
@@ -128,4 +148,5 @@ def test_tutorial_keeps_the_orders_and_prints_what_its_pages_show(tmp_path: Path
     differences = [list_differences(_PAGES, step.commands, output) for step, output in blocks]
     assert [line for lines in differences for line in lines] == []
     tutorial = session.partition("staging")[0]  # the guide explains its own warning
-    assert not re.search("^(Warning|Hazard)", tutorial, re.MULTILINE)
+    alarms = re.findall("^(?:Warning|Hazard)[^:]*:[^:]*", tutorial, re.MULTILINE)
+    assert alarms == ["Hazard (downtime): service shop_db"]  # the page on the lost node names it
