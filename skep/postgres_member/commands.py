@@ -60,7 +60,14 @@ def clone(config: MemberConfig, arguments: Sequence[str]) -> None:
         data.keep_copy("diverged")
     with data.rewriting():
         data.clear()
-        command = ["pg_basebackup", "--checkpoint=fast", "--no-manifest", "--no-password"]
+        # With a slot, the unfinished copy would confirm commits as if it were a standby.
+        command = [
+            "pg_basebackup",
+            "--no-slot",
+            "--checkpoint=fast",
+            "--no-manifest",
+            "--no-password",
+        ]
         subprocess.run([*command, "-D", data.path, "-d", _add_keepalives(source)], check=True)
         write_file(data.standby_signal, "")
     write_access_files(read_settings(config, ("hba_file", "ident_file")))

@@ -18,6 +18,7 @@ from skep.postgres_member.calls import call_patroni, fetch_reports
 from skep.postgres_member.core.config import RUN_DIR, STATE_DIR, MemberConfig
 from skep.postgres_member.core.fence import LogEnd
 from skep.postgres_member.core.formation import MemberReport
+from skep.postgres_member.core.progress import ReplayProgress
 from skep.postgres_member.credentials import derive_password, derive_verifier
 from skep.postgres_member.files import log, read_file, write_file
 from skep.postgres_member.settings import write_access_files
@@ -39,7 +40,7 @@ class MemberMonitor:
         self.password, self.verifier = derive_password(secret), derive_verifier(secret)
         self._status: dict[str, Any] = {}
         self._peers: Sequence[MemberReport] = ()
-        self._progress: tuple[int, str] = (0, "")
+        self._progress = ReplayProgress()
         self._answered_s = self._written_s = self._progressed_s = time.monotonic()
 
     def start(self) -> None:
@@ -142,10 +143,12 @@ class MemberMonitor:
         if status.get("pending_restart") and status.get("xlog", {}).get("paused"):
             call_patroni("/restart", {"role": "replica"}, 60)  # the primary has raised a limit
         primary = next((peer for peer in self._peers if peer.is_primary), None)
-        is_following = own.is_primary or status.get("replication_state") == "streaming"
-        # A standby whose log is gone also streams, for a moment in each attempt.
-        is_current = is_following and own.position >= (primary.position if primary else 0)
-        if not primary or is_current or not own.is_disk_writable or self._is_progressing(own):
+        is_following = status.get("replication_state") == "streaming"
+        # A standby that cannot follow also streams, for a moment in each attempt.
+        is_current = own.is_primary or (own.is_synced and not self.measure_lag_bytes())
+        if not primary or is_current or not own.is_disk_writable:
+            self._progress, self._progressed_s = ReplayProgress(), now_s
+        elif self._is_progressing(own):
             self._progressed_s = now_s
         elif not is_following:
             self._clone_if_stalled(
@@ -169,12 +172,13 @@ class MemberMonitor:
     def _is_progressing(self, own: MemberReport) -> bool:
         commands = "\n".join(_list_commands())
         segments = re.findall(r"startup (?:recovering|waiting for) ([0-9A-F]{24})", commands)
-        former = self._progress
+        if re.search(r"postgres --single|postgres_member (clone|rewind)", commands):
+            self._progress = ReplayProgress()
+            return True
         received = self._status.get("xlog", {}).get("received_location") or 0
-        position = own.position + received
-        self._progress = position or former[0], max([former[1], *segments])
-        is_busy = re.search(r"postgres --single|postgres_member (clone|rewind)", commands)
-        return bool(is_busy) or self._progress != former
+        sample = ReplayProgress(received, own.position, max(segments, default=""))
+        former, self._progress = self._progress, self._progress.advance(sample)
+        return self._progress != former
 
 
 def _list_commands() -> list[str]:

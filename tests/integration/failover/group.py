@@ -7,8 +7,10 @@ from pathlib import Path
 
 import yaml
 
+from skep.api.errors import SkepError
 from tests.integration.application.deployment import Deployment
 from tests.integration.application.machines import Machine, run_machines
+from tests.integration.cluster.lan import run
 from tests.integration.failover.images import save_member_bases
 from tests.manual.pages import ROOT
 from tests.support.waiting import wait_until
@@ -72,13 +74,23 @@ class PostgresGroup:
         words = self.exec(slot, "skep-member", "status", check=False).split()
         return dict(zip(SLOTS, words[1::2], strict=False))
 
+    def probe_role(self, slot):
+        """Return "primary", "synced" or "". Unlike `read_roles`, this is cheap enough to poll."""
+        with suppress(SkepError):
+            if container := self.find_container(slot):
+                pid = self.homes[slot].get(f"/containers/{container}/json")["State"]["Pid"]
+                wget = ("nsenter", f"--net=/proc/{pid}/ns/net", "busybox", "wget", "-qO-", "-Yoff")
+                for role in ("synced", "primary"):
+                    if run(*wget, f"http://127.0.0.1:8009/{role}", check=False) == "true":
+                        return role
+        return ""
+
     def wait_until_whole(self):
         """Wait for a primary and two synced standbys; return their slots, the primary's first."""
         roles = {}
 
         def is_whole():
-            roles.clear()
-            roles.update(self.read_roles())
+            roles.update({slot: self.probe_role(slot) for slot in SLOTS})
             return sorted(roles.values()) == ["primary", "synced", "synced"]
 
         wait_until(is_whole, "a primary and two synced standbys", TIMEOUT_S)

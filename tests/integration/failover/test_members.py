@@ -48,7 +48,7 @@ def shared_group():
 @pytest.fixture
 def group(shared_group, request):
     yield shared_group
-    request.node.add_report_section("call", "members", shared_group.format_logs())
+    request.node.add_report_section("teardown", "members", shared_group.format_logs())
 
 
 def add_note(group, note):
@@ -133,7 +133,7 @@ def test_former_primary_that_cannot_rewind_keeps_a_copy_and_clones_again(group):
 
     with freeze(list_pids(machine, b"-m\0patroni")):
         wait_until(
-            lambda: "primary" in map(group.read_roles(others[0]).get, others),
+            lambda: "primary" in map(group.probe_role, others),
             "a failover",
             TIMEOUT_S,
         )

@@ -1,0 +1,21 @@
+"""Tells a standby that advances from a standby that repeats a failed attempt."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class ReplayProgress(NamedTuple):
+    """The positions that a standby has received and replayed, and the log file that it reads."""
+
+    received: int = 0
+    replayed: int = 0
+    segment: str = ""
+
+    def advance(self, sample: ReplayProgress) -> ReplayProgress:
+        """Return the highest values, since each attempt starts again at a lower position."""
+        return ReplayProgress(
+            max(self.received, sample.received),
+            max(self.replayed, sample.replayed),
+            max(self.segment, sample.segment),
+        )
