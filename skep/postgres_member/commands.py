@@ -75,14 +75,16 @@ def clone(config: MemberConfig, arguments: Sequence[str]) -> None:
 
 def rewind(config: MemberConfig, arguments: Sequence[str]) -> None:
     """Keep a copy of the diverged data, and run pg_rewind. Patroni names the source last."""
-    if "--source-server" not in arguments:
-        subprocess.run(["pg_rewind", *arguments], check=True)
-        return
     command = ["pg_rewind", *arguments[:-1], _add_keepalives(arguments[-1])]
     data = DataDirectory(config.data_dir)
-    # A failure of the real run costs the data, so most failures should come before it.
+    # The real run cannot be undone, so first learn whether it is needed and possible.
     trial = subprocess.run([*command, "--dry-run"], capture_output=True, text=True, check=False)
     if trial.returncode:
+        # Patroni would start the diverged data, which reports log positions that it does not have.
+        if any(peer.is_primary for peer in fetch_reports(config)):
+            data.keep_copy("diverged")
+            with data.rewriting():
+                data.clear()
         raise Refusal(trial.stderr.strip())
     if "no rewind required" in trial.stderr:
         return

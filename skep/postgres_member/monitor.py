@@ -62,12 +62,15 @@ class MemberMonitor:
         position = wal.get("location") or wal.get("replayed_location") or 0
         is_voter = status.get("quorum_standby") and status.get("replication_state") == "streaming"
         is_close = (self._read_primary_position() or 0) - position <= _MAX_SYNCED_LAG_BYTES
+        timeline = status.get("timeline") or 0
+        is_on_timeline = all(timeline >= peer.timeline for peer in self._peers if peer.is_primary)
         return replace(
             self.volumes,
             is_primary=bool(status.get("has_lock") and wal.get("location")),
-            is_synced=bool(is_voter and is_close),
+            is_synced=bool(is_voter and is_close and is_on_timeline),
             is_disk_writable=now_s - self._written_s < _DISK_TIMEOUT_S,
             position=position,
+            timeline=timeline,
         )
 
     def measure_lag_bytes(self) -> int | None:

@@ -1,6 +1,9 @@
 #!/bin/sh
 # The entrypoint, health check and commands of a member. Other commands go to the image's entrypoint.
-[ "${0##*/}" != skep-member-rewind ] || set -- rewind "$@"
+if [ "${0##*/}" = skep-member-rewind ]; then
+    [ "$1" != --help ] || exit 0 # Patroni's check that it can rewind
+    set -- rewind "$@"
+fi
 case ${1:--} in -*) set -- postgres "$@" ;; esac
 
 case ${SKEP_TRIAL:+trial-}${1##*/} in

@@ -42,6 +42,7 @@ class MemberReport:
     is_synced: bool = False
     is_disk_writable: bool = True
     position: int = 0
+    timeline: int = 0
 
 
 class StartAction(Enum):
