@@ -9,8 +9,6 @@ from tests.support.waiting import wait_until
 
 pytestmark = [needs_hosts, pytest.mark.slow]
 
-PAGE = "database-failover.md"
-
 
 def add_row(group, slot, number):
     """Insert a row on a member or on the single server, and return all rows."""
@@ -31,18 +29,18 @@ def switch_over(group, slot):
 @pytest.mark.timeout(1200)
 def test_rows_survive_each_change_between_one_server_and_three():
     with prepare_group() as group:
-        file, text = group.laptop / "compose.yaml", example(PAGE, "compose.yaml")
+        file, text = group.laptop / "compose.yaml", example("database-failover.md", "compose.yaml")
         file.write_text(text.replace("failover: true", ""))
         group.run("docker secret create db_password db-password.txt && skep deploy")
         group.run("skep exec db psql -U postgres -c 'create table rows as select 1 as number'")
 
         file.write_text(text)
-        assert "Note (failover)" in group.run(example(PAGE, "on"))
+        assert "Note (failover)" in group.run(example("database-failover.md", "on"))
         assert "has no changes" in group.run("skep deploy")
         switch_over(group, 2)
         assert add_row(group, 2, 2) == ["1", "2"]
 
-        group.run(example(PAGE, "off"))
+        group.run(example("database-failover.md", "off"))
         assert add_row(group, 1, 3) == ["1", "2", "3"]
 
         # The stale members lack the last row. This time, the image is the user's own build.

@@ -21,6 +21,7 @@ services:
     environment: ["${BEHAVIOR:-A=1}"]
     volumes: ["rows:/var/lib/postgresql/data"]
     x-skep: {database: postgres, failover: "${FAILOVER:-true}"}
+    deploy: {labels: ["${LABEL:-a=1}"]}
   web:
     image: ${WEB:-web:1}
     depends_on: {db: {condition: service_healthy}}
@@ -28,6 +29,9 @@ volumes:
   rows:
 """
 SINGLE = {"FAILOVER": "false"}
+single_servers = pytest.mark.parametrize(
+    "single", [SINGLE, SINGLE | {"LABEL": "skep.stateful=true"}]
+)
 three_nodes = simulated(managers=1, workers=2)
 
 
@@ -156,11 +160,12 @@ async def test_group_that_never_forms_returns_to_the_single_server(cluster):
 
 
 @pytest.mark.slow
+@single_servers
 @three_nodes
-async def test_rollback_to_an_ended_group_starts_a_new_generation(cluster):
+async def test_rollback_to_an_ended_group_starts_a_new_generation(cluster, single):
     await deploy(cluster)
     first = list_generations(cluster)
-    await deploy(cluster, **SINGLE)
+    await deploy(cluster, **single)
     (server,) = list_servers(cluster)
 
     await cluster.request("POST", "/stacks/shop/rollback", {})
@@ -172,8 +177,9 @@ async def test_rollback_to_an_ended_group_starts_a_new_generation(cluster):
 
 
 @pytest.mark.slow
+@single_servers
 @three_nodes
-async def test_removed_group_leaves_no_standbys_data_to_a_single_server(cluster):
+async def test_removed_group_leaves_no_standbys_data_to_a_single_server(cluster, single):
     await deploy(cluster)
     await make_primary(cluster, 2)
     members = list_servers(cluster)
@@ -181,8 +187,8 @@ async def test_removed_group_leaves_no_standbys_data_to_a_single_server(cluster)
     await asyncio.sleep(10)
 
     with pytest.raises(ApiError, match=r"shop_db\.1 was last a standby"):
-        await start_deploy(cluster, **SINGLE)
-    await cluster.request("POST", "/services/create", build_request(SINGLE)["Spec"].Services[0])
+        await start_deploy(cluster, **single)
+    await cluster.request("POST", "/services/create", build_request(single)["Spec"].Services[0])
     await asyncio.sleep(10)
     assert list_servers(cluster) == []
 

@@ -58,6 +58,7 @@ from manager.orchestrator.claims.core.groups import (
 )
 from manager.orchestrator.claims.core.labels import (
     is_bound_task,
+    is_stateful,
     is_stateful_task,
     list_slot_volumes,
 )
@@ -202,7 +203,12 @@ def _end_group(tx: Transaction, successor: VolumeConsumer, claims: Sequence[Clai
     # A time still grows after the cluster's state was restored from an older backup.
     generation = max([tx.now_ns, *(claim.generation + 1 for claim in earlier if claim)])
     for claim in claims:
-        tx.claims.remove(claim.id)
+        if is_stateful(successor.spec) and claim.id == claim_id(successor.name, successor.slot):
+            volumes = [name for name in claim.volumes if name in kept]
+            reserved = [name for name in claim.reserved if name in kept]
+            tx.claims.update(replace(claim, volumes=volumes, reserved=reserved, last_role=None))
+        else:
+            tx.claims.remove(claim.id)
         for source in claim.sources:
             own = Claim(id=source_claim_id(claim.realm, source), owner=claim.owner, source=source)
             if source in kept:

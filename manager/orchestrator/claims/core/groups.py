@@ -1,6 +1,6 @@
 """Track the data of a replication group in its slots' claims, from its start to its end.
 
-A *successor* is a task that is not stateful, and takes a member's data as a single server.
+A *successor* is a task without a role probe that takes a member's data as a single server.
 
     single server ── member assigned ──► group ── successor may start ──► single server
                                            │ a member reports its role
@@ -22,7 +22,7 @@ from manager.orchestrator.claims.core.consumers import (
     list_consumer_claims,
     list_slots,
 )
-from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.claims.core.labels import is_single_server
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.orchestrator.claims.core.writers import wants_tasks
 from manager.state.core.transaction import Transaction
@@ -96,14 +96,14 @@ def list_free_nodes(state: State, consumer: VolumeConsumer) -> list[Node]:
 
 def list_ending_claims(state: State, consumer: VolumeConsumer) -> list[Claim]:
     """Return the claims of the group that a slot's next task would succeed; [] if there is none."""
-    if not consumer.slot or is_stateful(consumer.spec):
+    if not consumer.slot or not is_single_server(consumer.spec):
         return []
     if (inherited := _find_inherited_claim(state, consumer)) is None:
         # The first member's claim may have been released, so that a server can have its data.
         claims = list_role_claims(state, consumer.name)
         return claims if claims and claims[0].slot > 1 else []
     group = state.services.find(name=inherited.service_name)
-    is_active = group is not None and is_stateful(group.spec) and wants_tasks(group)
+    is_active = group is not None and not is_single_server(group.spec) and wants_tasks(group)
     is_server = inherited.service_name == consumer.name or _runs_server(consumer.spec)
     return list_role_claims(state, inherited.service_name) if is_server and not is_active else []
 

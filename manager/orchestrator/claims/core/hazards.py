@@ -19,7 +19,7 @@ from manager.orchestrator.claims.core.consumers import (
     may_have_claims,
     needs_claim,
 )
-from manager.orchestrator.claims.core.labels import is_claim_exempt, is_stateful
+from manager.orchestrator.claims.core.labels import is_claim_exempt, is_single_server
 from manager.orchestrator.claims.core.mounts import (
     DataKind,
     DataMount,
@@ -76,9 +76,9 @@ def iter_hazards(
 def is_group_reduced(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether a group becomes a single server that keeps all of the first member's data.
 
-    A volume without backups is the member's own state, which a single server does not need.
+    A single server does not need the member's own state.
     """
-    if not is_replication_group(old) or is_stateful(new) or is_claim_exempt(new.Labels):
+    if not is_replication_group(old) or not is_single_server(new) or is_claim_exempt(new.Labels):
         return False
     kept = {(m.source, m.target) for m in list_data_mounts(new, 1) if m.is_written}
     written = [

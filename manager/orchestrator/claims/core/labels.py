@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.labels.replication import has_role_probe
 from skep.api.labels.table.services import STATEFUL
 from skep.api.templates.limits import Budget
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
@@ -18,6 +19,12 @@ from skep.api.types.tasks import TaskSpec
 def is_stateful(spec: ServiceSpec) -> bool:
     """Return whether a service's slots are bound to their nodes and volumes."""
     return spec.Mode.Replicated is not None and STATEFUL.read(spec.Labels)
+
+
+def is_single_server(spec: ServiceSpec) -> bool:
+    """Return whether a service has neither a role probe nor several stateful slots."""
+    replicas = spec.Mode.Replicated.Replicas if spec.Mode.Replicated else None
+    return not has_role_probe(spec.Labels) and not (is_stateful(spec) and (replicas or 1) > 1)
 
 
 def is_claim_exempt(labels: Mapping[str, str]) -> bool:
