@@ -34,10 +34,10 @@ def print_status(config: MemberConfig, _arguments: Sequence[str]) -> None:
 
 def switch_over(config: MemberConfig, arguments: Sequence[str]) -> None:
     """Make a synced standby the primary. A repeated command succeeds."""
-    word = arguments[0] if arguments else os.environ.get("SKEP_CANDIDATE_SLOT")
+    word = arguments[0] if arguments else os.environ.get("SKEP_CANDIDATE_SLOT", "")
     if word not in map(str, SLOTS):
         raise Refusal("name the slot of the new primary: skep-member switchover 1, 2 or 3")
-    slot, deadline_s = int(str(word)), time.monotonic() + _SWITCHOVER_TIMEOUT_S
+    slot, deadline_s = int(word), time.monotonic() + _SWITCHOVER_TIMEOUT_S
     reports = fetch_reports(config, SLOTS)
     primary = next((report.slot for report in reports if report.is_primary), None)
     if primary == slot:
