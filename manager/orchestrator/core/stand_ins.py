@@ -21,8 +21,9 @@ from manager.state.queries.mounts import may_mount_data
 from manager.state.queries.node_status import is_silent
 from skep.api.databases import is_database_server
 from skep.api.labels.table.services import DRAIN_ORDER
+from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec, UpdateOrder
-from skep.api.types.tasks import ContainerSpec, RestartCondition, TaskState
+from skep.api.types.tasks import RestartCondition, TaskState
 
 
 def start_stand_ins(draft: ServiceDraft) -> None:
