@@ -1,0 +1,1 @@
+"""PostgreSQL that fails over: its commit rate, and its pauses."""
