@@ -8,8 +8,7 @@ from msgspec.structs import replace
 
 from skep.api.first_starts import START_PERIOD_NS
 from skep.api.recipes.declared import DeclaredDatabase
-from skep.api.types.containers import ContainerCreateRequest, HealthConfig
-from skep.api.types.images import ImageConfig
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HealthConfig
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 # A restart helps neither a busy server nor one that replays its log, so the check is patient.
@@ -19,7 +18,7 @@ _START_PERIOD_NS: Final = 24 * 60 * MINUTE_NS
 
 
 def apply_recipe(
-    request: ContainerCreateRequest, database: DeclaredDatabase, image: ImageConfig
+    request: ContainerCreateRequest, database: DeclaredDatabase, image: ContainerConfig
 ) -> ContainerCreateRequest:
     """Return the request for a database's container. A test of the spec or the image stays."""
     recipe, own = database.recipe, request.Healthcheck or HealthConfig()

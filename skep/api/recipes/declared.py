@@ -195,7 +195,7 @@ class DeclaredDatabase(Struct, frozen=True):
 def find_database(template: TaskSpec, labels: Mapping[str, str]) -> DeclaredDatabase | None:
     """Return the database that a service's labels declare."""
     recipe = RECIPES.get(DATABASE.read(labels))
-    return recipe and DeclaredDatabase(recipe, template, labels)
+    return None if recipe is None else DeclaredDatabase(recipe, template, labels)
 
 
 def _join_tests(test: str, patterns: Iterable[str]) -> str:

@@ -6,8 +6,7 @@ from msgspec import UNSET
 from agent.databases.core.container import apply_recipe
 from skep.api.recipes.declared import find_database
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.containers import ContainerCreateRequest, HealthConfig
-from skep.api.types.images import ImageConfig
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HealthConfig
 from skep.api.types.tasks import TaskSpec
 
 OWN = HealthConfig(Test=["CMD", "true"])
@@ -17,7 +16,7 @@ def apply(kind, check=UNSET, entrypoint=(), **image):
     template = TaskSpec(ContainerSpec=ContainerSpec(Command=[*entrypoint]))
     request = ContainerCreateRequest(Healthcheck=check, Entrypoint=[*entrypoint] or None)
     database = find_database(template, {"skep.database": kind})
-    return apply_recipe(request, database, ImageConfig(**image))
+    return apply_recipe(request, database, ContainerConfig(**image))
 
 
 @pytest.mark.parametrize("check", [OWN, HealthConfig(Test=["NONE"])])
