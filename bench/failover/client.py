@@ -6,7 +6,7 @@ import re
 import subprocess
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +16,7 @@ from tests.support.programs import require_program
 
 _INSERT = "INSERT INTO entries (note) VALUES ('bench')"
 _ATTEMPT_INTERVAL_S = 0.1
+_OVERLAP_AFTER_S = 0.4
 _ATTEMPT_TIMEOUT_S = 3.0
 
 
@@ -43,7 +44,7 @@ class DatabaseClient:
     def time_new_primary(self, cause: Callable[[], object]) -> float:
         """Return the time from the start of `cause` until another server acknowledges a write.
 
-        The attempts overlap, so that an attempt that waits for the old primary delays no other.
+        Slow attempts overlap, since they may wait for the old primary. More would overload it.
         """
         write = f"{_INSERT} RETURNING inet_server_addr()"
         former, acknowledged_s = self.query(write), []
@@ -53,14 +54,14 @@ class DatabaseClient:
                 if self.query(write, _ATTEMPT_TIMEOUT_S) != former:
                     acknowledged_s.append(time.perf_counter())
 
-        with ThreadPoolExecutor(2 * round(_ATTEMPT_TIMEOUT_S / _ATTEMPT_INTERVAL_S)) as pool:
+        with ThreadPoolExecutor(2 * round(_ATTEMPT_TIMEOUT_S / _OVERLAP_AFTER_S)) as pool:
             start_s, caused = time.perf_counter(), pool.submit(cause)
             while not acknowledged_s:
                 if caused.done():
                     caused.result()
                 if time.perf_counter() > start_s + TIMEOUT_S:
                     raise TimeoutError("no other server acknowledges writes")
-                pool.submit(attempt)
+                wait([pool.submit(attempt)], _OVERLAP_AFTER_S)
                 time.sleep(_ATTEMPT_INTERVAL_S)
         caused.result()
         return min(acknowledged_s) - start_s
