@@ -84,14 +84,17 @@ class Gallery:
 
     async def wait_copied(self) -> Machine:
         """Wait until only one machine with power has a copy, with all uploads so far; return it."""
-        wanted = {*self.photos[-1:]}
+        wanted = self.photos
         for _ in range(_TIMEOUT_S):
             await asyncio.sleep(1)
+            if not {*wanted} <= {*self.photos}:  # a takeover has left some behind meanwhile
+                wanted = self.photos
             holders = [machine for machine in self.list_holders() if machine.has_power]
-            sides = holders[0].engine.volumes.values() if len(holders) == 1 else ()
-            for side in (files for files in sides if files.staging_for and files.receipt):
-                if max(side.writes, default=0) >= max(wanted, default=1):
-                    self._copied = [number for number in side.writes if number <= max(wanted)]
+            for name, files in holders[0].engine.volumes.items() if len(holders) == 1 else ():
+                # A pass reads the previews after the photos, so they can have later uploads.
+                has_photos = files.staging_for and name.endswith(("-0a", "-0b"))
+                if has_photos and files.receipt and {*wanted} <= {*files.writes}:
+                    self._copied = wanted
                     return holders[0]
         raise Violation(Rule.CONVERGES, f"{PHOTOS} has copies on {self.list_holders()}")
 

@@ -50,6 +50,7 @@ from manager.state.objects.secret import Revocation, Secret, SyncProblem, Versio
 from manager.state.objects.service import ImageCheck, Revision
 from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import SavedService, StackRevision, StackSnapshot
+from manager.state.objects.standby_copy import CopiedVolume, StandbyCopy
 from manager.state.objects.task import TaskNetwork
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
@@ -169,6 +170,8 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.volume_operations.create(VolumeOperation(id="vo1", volumes=["data"], cleanups=cleanups))
     if schema >= 5:
         tx.revocations.create(Revocation(id="rv1", name="key", records=[record], digests=[b"d"]))
+        copied = [CopiedVolume(name="data", owner="shop")]
+        tx.standby_copies.create(StandbyCopy(id="sc1", node_id="n1", volumes=copied, time_ns=1))
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )
