@@ -306,9 +306,12 @@ async def test_way_back_outlasts_a_power_cut(cluster, slot):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("primary", "error"), [(1, "as a group of 3 again"), (2, "was last a standby")]
+)
 @on_workers
-async def test_single_server_does_not_follow_a_group_that_was_scaled_to_zero(cluster):
-    db = await install(cluster, primary=2)
+async def test_single_server_does_not_follow_a_group_scaled_to_zero(cluster, primary, error):
+    db = await install(cluster, primary=primary)
     db.is_exempt = True
     await db.update(build(replicas=0))
     await db.wait(lambda: not db.list_images())
@@ -316,7 +319,7 @@ async def test_single_server_does_not_follow_a_group_that_was_scaled_to_zero(clu
     await db.update(build_single() | {"Labels": {"skep.stateful": "true"}})
     await asyncio.sleep(20)
     assert db.list_images() == {}
-    assert "as a group of 3 again" in await read_errors(cluster)
+    assert error in await read_errors(cluster)
 
     await db.update(build())
     await db.wait_for_image(OLD)
