@@ -73,13 +73,13 @@ test-soak: test-environment ## run the tests that take minutes each: Debian 13, 
 	@packaging/client_programs.sh mysql mariadb mongodb
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
-test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 NETWORK=lan|providers FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...; or PostgreSQL with FAILOVERS=200 or TIMES=1
+test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 NETWORK=lan|providers FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...; or PostgreSQL with FAILOVERS=200 or LOAD=40
 	@packaging/system_packages.sh chaos
 	@packaging/client_programs.sh faketime
 	@$(WITH_DOCKER) SKEP_SOAK=1 SKEP_CHAOS_MINUTES=$(or $(MINUTES),20) SKEP_TEST_SEED=$(or $(SEED),1) SKEP_CHAOS_NETWORK=$(or $(NETWORK),lan) \
 		SKEP_CHAOS_FAULTS=$(or $(FAULTS),all) SKEP_CHAOS_OPERATIONS=$(or $(OPERATIONS),all) \
-		SKEP_CHAOS_FAILOVERS=$(FAILOVERS) SKEP_CHAOS_TIMES=$(TIMES) \
-		$(BIN)/pytest -q -s tests/chaos/test_$(if $(FAILOVERS)$(TIMES),failovers,chaos).py
+		SKEP_CHAOS_FAILOVERS=$(FAILOVERS) SKEP_CHAOS_LOAD=$(LOAD) \
+		$(BIN)/pytest -q -s tests/chaos/test_$(if $(FAILOVERS)$(LOAD),failovers,chaos).py
 
 test-keycloak: environment ## log in to a real Keycloak, which it installs with Maven
 	@packaging/client_programs.sh keycloak

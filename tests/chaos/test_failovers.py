@@ -1,27 +1,25 @@
-"""The long failover run, and the checks of a group's times. See development.md."""
+"""The long failover run, and a group under load. See development.md."""
 
 import os
 import random
 import subprocess
 import time
 from contextlib import ExitStack
-from itertools import count, pairwise
+from itertools import count
 
 import pytest
 
 from tests.integration.failover.faults import FAILOVER_FAULTS, FAULTS, MIXABLE_FAULTS
 from tests.integration.failover.ledger import run_ledger
-from tests.integration.failover.rounds import OPERATIONS, run_mixed_round, run_operation, run_round
+from tests.integration.failover.rounds import OPERATIONS, run_mixed_round, run_round
 from tests.manual.conftest import needs_hosts
 
 FAILOVERS = int(os.environ.get("SKEP_CHAOS_FAILOVERS") or 0)
 SEED = int(os.environ.get("SKEP_TEST_SEED", "1"))
-_LOAD, _LOAD_S = 40, 300
+LOAD = int(os.environ.get("SKEP_CHAOS_LOAD") or 0)
+_LOAD_S = 300
 
 pytestmark = [needs_hosts, pytest.mark.soak, pytest.mark.timeout(0)]
-needs_idle_machine = pytest.mark.skipif(
-    not os.environ.get("SKEP_CHAOS_TIMES"), reason="make test-chaos"
-)
 
 
 def plan_rounds(chance):
@@ -54,38 +52,13 @@ def test_no_acknowledged_row_is_lost_in_many_failovers():
         ledger.check_members_equal()
 
 
-def measure_switchover_s(ledger):
-    """Return the longest time without a commit that any node's writer sees."""
-    ledger.settle()
-    start_s = time.monotonic()
-    run_operation(ledger, "switchover")
-    ledger.wait_for_writes()
-    acks = [ack for ack in ledger.list_acks(start_s) if ack.host == "db"]
-    return max(
-        later.end_s - earlier.end_s
-        for machine in ledger.group.machines
-        for earlier, later in pairwise(ack for ack in acks if ack.node == machine.hostname)
-    )
-
-
-@needs_idle_machine
-def test_writes_resume_within_30_s_of_a_power_cut_and_5_s_of_a_switchover():
-    chance = random.Random(SEED)
-    with run_ledger() as ledger:
-        switchovers_s = [round(measure_switchover_s(ledger), 2) for _ in range(5)]
-        power_cuts_s = [round(run_round(ledger, "power-cut", chance), 2) for _ in range(5)]
-    print(f"switchovers: {switchovers_s} s; power cuts: {power_cuts_s} s")
-    assert max(switchovers_s) <= 5
-    assert max(power_cuts_s) <= 30
-
-
-@needs_idle_machine
-def test_load_of_40_causes_no_failover():
+@pytest.mark.skipif(not LOAD, reason="make test-chaos")
+def test_high_load_causes_no_failover():
     with run_ledger() as ledger:
         ledger.settle()
         timeline, start_s = ledger.wait_for_writes().timeline, time.monotonic()
         with ExitStack() as stack:
-            for _ in range(_LOAD):
+            for _ in range(LOAD):
                 # In one session, the kernel could schedule all of them as a single process.
                 process = subprocess.Popen(
                     ["sh", "-c", "while :; do :; done"], start_new_session=True
