@@ -8,6 +8,7 @@ from typing import Final
 _FLAGS_BY_COMMAND: Final[Mapping[str, Mapping[str, str]]] = {
     "cluster restore": {"--a": "--advertise-addr"},
     "daemon": {"--g": "--group"},
+    "node recover": {"--r": "--repository", "--re": "--repository"},
     "rollout abort": {"--s": "--step", "--st": "--step"},
     "rollout complete": {"--s": "--step", "--st": "--step"},
     "rollout pause": {"--s": "--step", "--st": "--step"},
