@@ -53,7 +53,9 @@ def fetch_page(manager):
 
 
 def test_manual_deploys_a_change_and_an_unchanged_source_replaces_no_task(manager):
-    compose = example("deploy-a-stack.md", "compose.yaml", {"replicas: 3": f"replicas: 3, {QUICK}"})
+    # With a short monitor period, a first deploy can end before the nodes report on its ports.
+    deploy = f"replicas: 3, update_config: {{parallelism: 0}}, rollback_config: {AT_ONCE}"
+    compose = example("deploy-a-stack.md", "compose.yaml", {"replicas: 3": deploy})
     dockerfile = example("deploy-a-stack.md", "Dockerfile")
     write(manager, {"compose.yaml": compose, "Dockerfile": dockerfile, "index.html": "version 1\n"})
 
