@@ -6,6 +6,7 @@ A *slot* is the position of one replica, and holds its current and past tasks.
     replicated.py  global_.py  jobs.py     fill the slots for each service mode
     restart.py                             replaces failed tasks
     updater.py  dirty.py  overlap.py       choose the tasks and the order for a rolling update
+    update_progress.py                     measures an update, and pauses it or rolls it back
     handover.py  immediate.py              handle stop-first replacement and immediate rollbacks
     canaries.py                            creates canary tasks; replaces the updater in a rollout
     reload_planning.py                     reloads a task's secrets instead of replacing the task

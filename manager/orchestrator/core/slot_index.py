@@ -27,7 +27,7 @@ from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.secret_rotation import occupies_rotation_batch
-from manager.orchestrator.core.updater import RunningUpdate, get_running_update
+from manager.orchestrator.core.update_progress import RunningUpdate, get_running_update
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.state.objects.node import Node

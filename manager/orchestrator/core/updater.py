@@ -19,7 +19,7 @@ from heapq import nsmallest
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.core.actions import RollBack, SetUpdateStatus
+from manager.orchestrator.core.actions import SetUpdateStatus
 from manager.orchestrator.core.blocked_update import (
     explain_stranded,
     format_blocked_reason,
@@ -28,7 +28,7 @@ from manager.orchestrator.core.blocked_update import (
     strip_status_reason,
 )
 from manager.orchestrator.core.completion import has_completed
-from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
+from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft, slot_order
 from manager.orchestrator.core.failover import may_serve_until_replaced
@@ -43,13 +43,14 @@ from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.orchestrator.core.readiness import has_only_started
 from manager.orchestrator.core.reload_planning import try_reload
-from manager.orchestrator.core.reload_progress import (
-    get_ready_ns,
-    get_reload_error,
-    has_reload_failed,
-    is_reloading,
-)
 from manager.orchestrator.core.restart import is_finished
+from manager.orchestrator.core.update_progress import (
+    UPDATING_STATES,
+    UpdateProgress,
+    get_running_update,
+    handle_failures,
+    measure_progress,
+)
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
 from manager.orchestrator.groups.core.updates import update_members
@@ -58,49 +59,16 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_temporarily_down
 from manager.state.queries.replication import find_wait_to_stop
 from manager.state.queries.task_state import is_refused_by_scheduler
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.services import FailureAction, ServiceSpec, UpdateState, UpdateStatus
+from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
-_UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
-"""The status message after a manual rollback. An automatic rollback appends its cause."""
-_ROLLED_BACK_MESSAGE = "update rolled back"
 _BUDGET_REASON = f"{MAX_UNAVAILABLE} allows no more unavailable tasks"
 _MIN_UPTIME_NS = 2 * SECOND_NS
-_EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
-
-
-class RunningUpdate(Struct, frozen=True):
-    """An update or rollback that is neither paused nor complete."""
-
-    spec_version: int
-    started_ns: int
-    policy: UpdateSettings
-
-    def find_task(self, draft: ServiceDraft, tasks: list[Task]) -> Task | None:
-        """Return the task that the update has created or reloaded in a slot."""
-        return _find_task_created_by_update(draft, tasks, self.started_ns)
-
-    def has_passed_monitoring(self, draft: ServiceDraft, task: Task) -> bool:
-        """Return whether an updated task still runs after the update delay and monitor period."""
-        until_ns = get_ready_ns(task) + max(self.policy.delay_ns, self.policy.monitor_ns)
-        is_running = task.status.State is TaskState.RUNNING and not is_reloading(task)
-        return is_running and until_ns <= draft.now_ns and not _failed_early(task, self.policy)
-
-
-def get_running_update(service: Service) -> RunningUpdate | None:
-    """Return a service's update or rollback, if one is running."""
-    status = service.update_status
-    if status is None or status.CompletedAt or status.State not in _UPDATING_STATES:
-        return None
-    policy = get_service_policy(service, is_rollback=status.State == UpdateState.ROLLBACK_STARTED)
-    return RunningUpdate(service.spec_version, from_api_time(status.StartedAt or ""), policy)
 
 
 def advance_update(draft: ServiceDraft) -> None:
@@ -119,7 +87,7 @@ def advance_update(draft: ServiceDraft) -> None:
     if (
         status is None
         or status.CompletedAt
-        or status.State not in (*_UPDATING_STATES, *PAUSED_STATES)
+        or status.State not in (*UPDATING_STATES, *PAUSED_STATES)
     ):
         if not dirty_keys:
             return
@@ -128,9 +96,9 @@ def advance_update(draft: ServiceDraft) -> None:
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     policy = draft.get_update_policy(is_rollback=is_rollback)
-    progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
+    progress = measure_progress(draft, policy, from_api_time(status.StartedAt or ""))
     dirty_count = len(dirty_keys) + len(draft.omitted.outdated)
-    if _handle_failures(draft, progress, dirty_count, policy, strip_status_reason(status)):
+    if handle_failures(draft, progress, dirty_count, policy, strip_status_reason(status)):
         return
     advance = _advance_batches if draft.group is None else _advance_by_role
     advance(draft, slots, progress, policy, status)
@@ -139,7 +107,7 @@ def advance_update(draft: ServiceDraft) -> None:
 def _advance_batches(
     draft: ServiceDraft,
     slots: dict[SlotKey, _Slot],
-    progress: _Progress,
+    progress: UpdateProgress,
     policy: UpdateSettings,
     status: UpdateStatus,
 ) -> None:
@@ -161,7 +129,7 @@ def _advance_batches(
 def _advance_by_role(
     draft: ServiceDraft,
     slots: dict[SlotKey, _Slot],
-    progress: _Progress,
+    progress: UpdateProgress,
     policy: UpdateSettings,
     status: UpdateStatus,
 ) -> None:
@@ -286,23 +254,6 @@ class _Slot(Struct, frozen=True):
     needs_replacement: bool
 
 
-class _Progress(Struct, frozen=True):
-    """The progress of an update.
-
-    busy:              the number of slots whose new task is still starting.
-    delayed:           the number of slots that are within `--update-delay`.
-    failed:            the new tasks that ended within `--update-monitor`.
-    updated:           the number of slots that have a new task.
-    monitor_until_ns:  when the last `--update-monitor` period ends.
-    """
-
-    busy: int
-    delayed: int
-    failed: list[Task]
-    updated: int
-    monitor_until_ns: int
-
-
 def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
     slots = {}
     for key, tasks in draft.slots().items():
@@ -388,129 +339,11 @@ def _start_update(draft: ServiceDraft) -> UpdateStatus:
     return status
 
 
-def _measure_progress(
-    draft: ServiceDraft, slots: dict[SlotKey, _Slot], policy: UpdateSettings, started_ns: int
-) -> _Progress:
-    busy = delayed = 0
-    updated = len(draft.omitted.updated)
-    monitor_until_ns = 0
-    failed = []
-    for key, tasks in draft.slots().items():
-        task = _find_task_created_by_update(draft, tasks, started_ns)
-        if task is None or _is_unreachable(draft, key, task):
-            continue
-        updated += 1
-        task_started_ns = get_ready_ns(task)
-        if task.status.State < TaskState.RUNNING or is_reloading(task):
-            busy += 1
-            continue
-        if draft.wait_until(task_started_ns + policy.delay_ns):
-            delayed += 1
-        if _failed_early(task, policy):
-            failed.append(task)
-        elif task.status.State is TaskState.RUNNING:
-            monitor_until_ns = max(monitor_until_ns, task_started_ns + policy.monitor_ns)
-    return _Progress(busy, delayed, failed, updated, monitor_until_ns)
-
-
-def _is_unreachable(draft: ServiceDraft, key: SlotKey, task: Task) -> bool:
-    """Return whether a slot is pinned to a down node, so that the update must not wait for it."""
-    is_pinned = isinstance(key, str) or is_reloading(task)
-    return is_pinned and is_temporarily_down(draft.nodes.get(task.node_id))
-
-
-def _find_task_created_by_update(
-    draft: ServiceDraft, tasks: list[Task], started_ns: int
-) -> Task | None:
-    """Return the task that the update created or reloaded in a slot, not a later restart of it.
-
-    If that task was rescheduled to another node, return its replacement.
-    """
-    version = draft.service.spec_version
-    ended = None
-    for task in tasks:
-        if task.reload is None:
-            belongs_to_update = task.attempt == 0 and task.meta.created_ns >= started_ns
-        else:
-            belongs_to_update = task.reload.requested_ns >= started_ns
-        if belongs_to_update and task.spec_version == version:
-            if draft.is_runnable(task):
-                return task
-            ended = ended or (task if _has_ended(task) else None)
-    return ended
-
-
-def _has_ended(task: Task) -> bool:
-    return task.status.State in _EXITED_STATES
-
-
-def _failed_early(task: Task, policy: UpdateSettings) -> bool:
-    if task.reload is not None:
-        return has_reload_failed(task, policy.monitor_ns)
-    if not _has_ended(task) or has_completed(task):
-        return False
-    return not task.running_ns or task.ended_ns - task.running_ns <= policy.monitor_ns
-
-
-def _handle_failures(
-    draft: ServiceDraft,
-    progress: _Progress,
-    dirty_count: int,
-    policy: UpdateSettings,
-    status: UpdateStatus,
-) -> bool:
-    """Pause the update or roll it back if too many of its tasks failed; return whether it did."""
-    total = progress.updated + dirty_count
-    ratio = len(progress.failed) / total if total else 0.0
-    if ratio <= policy.max_failure_ratio or policy.action is FailureAction.CONTINUE:
-        return False
-    cause = f"due to failure or early termination of task {_describe_task(progress.failed[-1])}"
-    service = draft.service
-    is_rollback = status.State == UpdateState.ROLLBACK_STARTED
-    if is_rollback:
-        state, message = UpdateState.ROLLBACK_PAUSED, f"rollback paused {cause}"
-    elif policy.action is FailureAction.ROLLBACK and service.previous_spec is not None:
-        draft.add_action(_plan_rollback(draft, service.previous_spec, status, cause))
-        return True
-    else:
-        state, message = UpdateState.PAUSED, f"update paused {cause}"
-    draft.add_action(SetUpdateStatus(service.id, replace(status, State=state, Message=message)))
-    return True
-
-
-def _plan_rollback(
-    draft: ServiceDraft, previous: ServiceSpec, status: UpdateStatus, cause: str
-) -> RollBack | SetUpdateStatus:
-    """Roll a failed update back; or pause it, if clients could then bypass the service's guards."""
-    service = draft.service
-    try:
-        restored = keep_guards(service.spec, previous)
-    except InvalidSpec as error:
-        message = f"update paused {cause}; a rollback would open the service: {error.reason}"
-        return SetUpdateStatus(
-            service.id, replace(status, State=UpdateState.PAUSED, Message=message)
-        )
-    notes = describe_kept_guards(service.spec.Labels, previous.Labels, restored.Labels)
-    rollback_status = replace(
-        status,
-        State=UpdateState.ROLLBACK_STARTED,
-        StartedAt=to_api_time(draft.now_ns),
-        Message="; ".join([f"{_ROLLED_BACK_MESSAGE} {cause}", *notes]),
-    )
-    return RollBack(service.id, rollback_status)
-
-
-def _describe_task(task: Task) -> str:
-    """Return a task's id and, if its node reported one, the reason for its failure."""
-    reason = get_reload_error(task) or task.status.Err
-    return f"{task.id}: {reason}" if reason else task.id
-
-
 def _replace_batch(
     draft: ServiceDraft,
     slots: dict[SlotKey, _Slot],
     dirty_keys: list[SlotKey],
-    progress: _Progress,
+    progress: UpdateProgress,
     policy: UpdateSettings,
 ) -> bool:
     """Update as many slots as the policy allows, starting with slots that have no running task.
@@ -551,7 +384,7 @@ def _has_healthy_old_task(slot: _Slot) -> bool:
     return any(map(is_healthy, slot.dirty))
 
 
-def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
+def _complete_update(draft: ServiceDraft, progress: UpdateProgress, status: UpdateStatus) -> None:
     """Mark an update as completed once the monitor period of its last task has elapsed."""
     if draft.wait_until(progress.monitor_until_ns):
         return
