@@ -21,7 +21,8 @@ from manager.routing.env import ClusterEnv
 from manager.state.core.command import Difference
 from manager.state.core.entry import Change
 from manager.state.core.query import View
-from manager.state.core.tables import CONFIGS, SECRETS, SYNC_PROBLEMS, T, Table
+from manager.state.core.table_types import T, Table
+from manager.state.core.tables import CONFIGS, SECRETS, SYNC_PROBLEMS
 from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
 from skep.api.access.identity import UserIdentity, identify

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from manager.access.core.view import list_shared_names
 from manager.orchestrator.claims.operations import resolve_claims
 from manager.state.core.query import View
-from manager.state.core.tables import CONFIGS, NETWORKS, NODES, SECRETS, Table
+from manager.state.core.table_types import Table
+from manager.state.core.tables import CONFIGS, NETWORKS, NODES, SECRETS
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
 from manager.state.queries.secret_versions import get_original_name, list_versions

@@ -17,7 +17,7 @@ import structlog
 from manager.state.core.apply import StoreEvent
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.query import View
-from manager.state.core.tables import T, Table
+from manager.state.core.table_types import T, Table
 from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore, StoreWatch
 from skep.api.errors import Unavailable

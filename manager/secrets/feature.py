@@ -14,7 +14,8 @@ from manager.loops.term import Term
 from manager.secrets import routes
 from manager.secrets.retention_loop import RetentionLoop
 from manager.secrets.sources import SourceClient, SourceLoopEnv, create_source_loops
-from manager.state.core.tables import CONFIGS, SECRETS, Table
+from manager.state.core.table_types import Table
+from manager.state.core.tables import CONFIGS, SECRETS
 from manager.state.queries.secret_versions import T, is_older_version
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock

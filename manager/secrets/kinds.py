@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from manager.secrets.core.validate import check_config_spec, check_secret_spec
 from manager.secrets.sources import check_source_labels, find_source
-from manager.state.core.tables import CONFIGS, SECRETS, Table
+from manager.state.core.table_types import Table
+from manager.state.core.tables import CONFIGS, SECRETS
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import T, check_version_label

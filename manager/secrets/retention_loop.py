@@ -13,15 +13,8 @@ from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version, split_
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
-from manager.state.core.tables import (
-    CLUSTERS,
-    REVISIONS,
-    SERVICES,
-    STACK_REVISIONS,
-    TABLES,
-    TASKS,
-    Table,
-)
+from manager.state.core.table_types import Table
+from manager.state.core.tables import CLUSTERS, REVISIONS, SERVICES, STACK_REVISIONS, TABLES, TASKS
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster

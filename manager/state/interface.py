@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 
 from manager.state.core.entry import Change
 from manager.state.core.query import View
-from manager.state.core.tables import T, Table
+from manager.state.core.table_types import T, Table
 
 R = TypeVar("R")
 

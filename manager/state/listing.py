@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import Final
 
 from manager.state.core.query import View
-from manager.state.core.tables import ID_BUCKET_CHARACTERS, T, Table
+from manager.state.core.table_types import ID_BUCKET_CHARACTERS, T, Table
 from skep.api.filters import Filters
 from skep.api.paging import Page, PageRequest, select_page
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TypeVar
 
 from manager.state.core.query import Rows
-from manager.state.core.tables import SERVICES, TASKS, Table
+from manager.state.core.table_types import Table
+from manager.state.core.tables import SERVICES, TASKS
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.service import Service

@@ -28,7 +28,7 @@ from manager.state.core.entry import Change, EntryBuilder, EntryLimits
 from manager.state.core.query import View
 from manager.state.core.snapshot import decode_snapshot, encode_snapshot
 from manager.state.core.state import StoreState, empty_state
-from manager.state.core.tables import T, Table
+from manager.state.core.table_types import T, Table
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, WatchFilter
 from skep.api.errors import SkepError

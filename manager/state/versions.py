@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from manager.state.core.tables import T, Table
+from manager.state.core.table_types import T, Table
 from manager.state.interface import Store
 
 

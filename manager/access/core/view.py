@@ -15,6 +15,7 @@ from typing import Any, Final, Generic
 from manager.state.core.memos import Memo
 from manager.state.core.query import Rows, RowSource, View
 from manager.state.core.state import StoreState
+from manager.state.core.table_types import T, Table
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     BACKUP_REPOSITORIES,
@@ -36,8 +37,6 @@ from manager.state.core.tables import (
     TASKS,
     VOLUME_BACKUPS,
     VOLUME_OPERATIONS,
-    T,
-    Table,
 )
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner

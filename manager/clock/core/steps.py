@@ -12,7 +12,8 @@ from manager.clock.core.stored_times import TimeKind, map_times
 from manager.state.core.entry import Change
 from manager.state.core.migrate import BACKDATING_SCHEMA
 from manager.state.core.query import View
-from manager.state.core.tables import TABLES, Table
+from manager.state.core.table_types import Table
+from manager.state.core.tables import TABLES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import Meta, StoredObject
 from manager.state.objects.task import Task

@@ -21,7 +21,8 @@ from manager.monitoring.stats.core.render import (
 from manager.monitoring.stats.core.sums import TaskSum, sample_running_tasks
 from manager.monitoring.stats.core.traffic import RecentTraffic, has_http_port
 from manager.state.core.query import View
-from manager.state.core.tables import ID_BUCKET_CHARACTERS, NODES
+from manager.state.core.table_types import ID_BUCKET_CHARACTERS
+from manager.state.core.tables import NODES
 from manager.state.listing import NameFilters
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service

@@ -25,7 +25,8 @@ from manager.scheduler.loop import build_decisions_change, create_scheduler
 from manager.state.core.draft import StoreDraft
 from manager.state.core.memos import Memo
 from manager.state.core.query import Rows, View
-from manager.state.core.tables import T, Table, slot_key
+from manager.state.core.table_types import T, Table
+from manager.state.core.tables import slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up

@@ -26,7 +26,7 @@ from manager.secrets.core.usage import collect_label_uses, is_active, list_servi
 from manager.secrets.core.variables import list_replaced_values, list_secret_values, parse_or_empty
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows, View
-from manager.state.core.tables import Table
+from manager.state.core.table_types import Table
 from manager.state.core.transaction import Transaction
 from manager.state.core.value_digests import compute_digest
 from manager.state.objects.owners import get_owner

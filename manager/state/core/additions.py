@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from manager.state.core.tables import Table
+from manager.state.core.table_types import Table
 from manager.state.objects.access import AccessSettings
 from manager.state.objects.backup import GoodBackup, VolumeBackup
 from manager.state.objects.claim import Claim

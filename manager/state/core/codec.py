@@ -20,7 +20,8 @@ from msgspec import Raw, structs
 from msgspec.msgpack import Decoder, Encoder
 
 from manager.state.core.errors import UnreadableState
-from manager.state.core.tables import TABLES, T, Table
+from manager.state.core.table_types import T, Table
+from manager.state.core.tables import TABLES
 from manager.state.objects.meta import Meta, StoredObject
 
 MAX_CACHED_VALUES: Final = 4096

@@ -25,7 +25,7 @@ from manager.state.core.additions import compute_required_schema
 from manager.state.core.codec import FieldCodec, FieldWriter
 from manager.state.core.errors import NeedsNewerManagers, NewerSchema, UnreadableState
 from manager.state.core.migrate import COPIES_SCHEMA, SCHEMA, migrate_fields, needs_migration
-from manager.state.core.tables import Table
+from manager.state.core.table_types import Table
 from manager.state.objects.meta import Meta, StoredObject
 
 

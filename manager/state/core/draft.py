@@ -11,7 +11,7 @@ from typing import Any, Generic
 
 from manager.state.core.state import StoreState
 from manager.state.core.table_state import Overlay, TableState
-from manager.state.core.tables import T, Table
+from manager.state.core.table_types import T, Table
 
 
 class TableDraft(Generic[T]):

@@ -8,6 +8,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from manager.state.core.memos import Memo
 from manager.state.core.state import StoreState
+from manager.state.core.table_types import ID_BUCKET_CHARACTERS, T, Table
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
@@ -19,7 +20,6 @@ from manager.state.core.tables import (
     CONFIGS,
     CREDENTIALS,
     EXTENSIONS,
-    ID_BUCKET_CHARACTERS,
     LOCAL_IMAGES,
     NETWORKS,
     NODE_VOLUMES,
@@ -41,8 +41,6 @@ from manager.state.core.tables import (
     VOLUME_INVENTORIES,
     VOLUME_OPERATIONS,
     VOLUMES,
-    T,
-    Table,
 )
 from manager.state.objects.meta import StoredObject
 

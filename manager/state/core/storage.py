@@ -8,7 +8,7 @@ from itertools import compress
 from operator import ne
 from typing import Final, Generic, TypeAlias
 
-from manager.state.core.tables import T, Table, TableIndex
+from manager.state.core.table_types import T, Table, TableIndex
 
 MAX_TUPLE_IDS: Final = 8
 

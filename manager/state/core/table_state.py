@@ -20,7 +20,7 @@ from weakref import ref
 
 from manager.state.core.memos import GroupMemos, Memo
 from manager.state.core.storage import TableStorage
-from manager.state.core.tables import T, Table
+from manager.state.core.table_types import T, Table
 
 COMPACT_AFTER_CHANGES: Final = 2_000
 

@@ -17,6 +17,7 @@ from manager.state.core.command import Difference
 from manager.state.core.draft import StoreDraft, TableDraft
 from manager.state.core.errors import ChangeTooSlow
 from manager.state.core.query import Rows
+from manager.state.core.table_types import T, Table
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
@@ -49,8 +50,6 @@ from manager.state.core.tables import (
     VOLUME_INVENTORIES,
     VOLUME_OPERATIONS,
     VOLUMES,
-    T,
-    Table,
 )
 from manager.state.objects.meta import Meta, MetaCache, StoredObject
 from skep.api.cluster_errors import StaleVersion

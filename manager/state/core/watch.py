@@ -17,7 +17,8 @@ from typing import Any, Final, Generic, TypeAlias
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.errors import LaggedBehind
-from manager.state.core.tables import TABLES, T, Table
+from manager.state.core.table_types import T, Table
+from manager.state.core.tables import TABLES
 
 MAX_HISTORY_EVENTS: Final = 2_000
 MAX_PENDING_EVENTS: Final = 50_000

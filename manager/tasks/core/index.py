@@ -14,7 +14,8 @@ from msgspec import Struct
 
 from manager.state.core.query import View
 from manager.state.core.state import empty_state
-from manager.state.core.tables import NODES, SERVICES, TASKS, T, Table
+from manager.state.core.table_types import T, Table
+from manager.state.core.tables import NODES, SERVICES, TASKS
 from manager.state.objects.service import Service
 from manager.tasks.core.index_entry import (
     TaskEntry,

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from manager.access.admission.core.review import Review
-from manager.state.core.tables import Table
+from manager.state.core.table_types import Table
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.owners import get_owner

@@ -8,7 +8,8 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from manager.state.core.query import Rows
-from manager.state.core.tables import STACK_REVISIONS, Table
+from manager.state.core.table_types import Table
+from manager.state.core.tables import STACK_REVISIONS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import StoredObject
 from skep.api.access.operation import Resource

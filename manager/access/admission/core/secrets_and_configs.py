@@ -29,7 +29,8 @@ from manager.secrets.core.revocations import (
 )
 from manager.secrets.core.usage import list_services_using
 from manager.state.core.secret_references import references_any
-from manager.state.core.tables import CONFIGS, SECRETS, SERVICES, Table
+from manager.state.core.table_types import Table
+from manager.state.core.tables import CONFIGS, SECRETS, SERVICES
 from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret

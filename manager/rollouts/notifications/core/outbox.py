@@ -10,7 +10,8 @@ from typing import Final, Generic
 from manager.rollouts.notifications.core.labels import Format, find_webhook_labels
 from manager.rollouts.notifications.core.queue import finish_notification, render
 from manager.state.core.query import View
-from manager.state.core.tables import ROLLOUTS, T, Table
+from manager.state.core.table_types import T, Table
+from manager.state.core.tables import ROLLOUTS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Notification, Rollout
 from manager.state.queries.releases import find_release
