@@ -9,7 +9,6 @@ from agent.data import routes
 from agent.data.cluster import routes as cluster_routes
 from agent.data.copy.core.rsync import SILENCE_TIMEOUT_S
 from agent.data.copy.source import CopySource
-from agent.data.copy.standby_target import StandbyTarget
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv
 from agent.data.handlers import build_handlers
@@ -27,7 +26,7 @@ def _create(context: NodeContext) -> Hooks:
     env = DataEnv(context.engine.containers)
     dialer = PeerDialer(lambda: context.node.certificates.credentials, SILENCE_TIMEOUT_S)
     source = CopySource(env, context.get(PeerServer))
-    handlers = build_handlers(source, CopyTarget(dialer), StandbyTarget(dialer))
+    handlers = build_handlers(source, CopyTarget(dialer))
     context.app.state.step_runner = StepRunner(env, handlers)
 
     async def recover() -> None:

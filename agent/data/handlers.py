@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any, Final
 
 from agent.data import commands, dumps, staging, trials
 from agent.data.cluster import steps as cluster
 from agent.data.copy.source import CopySource
-from agent.data.copy.standby_target import StandbyTarget, read_standby_copy, seed_move
+from agent.data.copy.standby_target import (
+    find_left_files,
+    read_standby_copy,
+    seed_move,
+    update_standby_copy,
+)
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic import backup, fetch, repository
@@ -45,22 +51,19 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
 }
 
 
-def build_handlers(
-    source: CopySource, target: CopyTarget, standby: StandbyTarget
-) -> dict[type, StepHandler]:
+def build_handlers(source: CopySource, target: CopyTarget) -> dict[type, StepHandler]:
     """Return `HANDLERS`, and the handlers that keep state between the steps of a copy."""
 
     async def discard(env: DataEnv, step: steps.DiscardStaging, progress: StepProgress) -> object:
         source.withdraw(step.OperationID)
         target.forget(step.OperationID)
-        standby.forget(step.OperationID)
         return await staging.discard_staging(env, step, progress)
 
     return {
         **HANDLERS,
         steps.OfferVolumes: source.offer,
         steps.CopyVolumes: target.copy,
-        steps.UpdateStandbyCopy: standby.update,
-        steps.FindLeftFiles: standby.find_left_files,
+        steps.UpdateStandbyCopy: partial(update_standby_copy, target),
+        steps.FindLeftFiles: partial(find_left_files, target),
         steps.DiscardStaging: discard,
     }

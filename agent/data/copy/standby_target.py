@@ -10,12 +10,11 @@ from agent.data.copy.programs import list_files
 from agent.data.copy.remote import RemoteVolume
 from agent.data.copy.staging_files import invalidate_copies
 from agent.data.copy.standby_sides import delete_receipts, read_passes, write_receipts
-from agent.data.copy.target import measure_missing, open_pass, run_live_pass
+from agent.data.copy.target import CopyTarget, measure_missing, open_pass, run_live_pass
 from agent.data.copy.volume_pass import VolumePass
 from agent.data.env import DataEnv, StepProgress
 from agent.data.safeguards.space import check_space, stop_at_reserve
 from agent.data.sandbox.process import find_program
-from agent.peers.client import PeerDialer
 from engine.volumes.rename import restage
 from engine.volumes.staging import create_staging
 from skep.api.types.volume_operations import OUTPUT_LINES
@@ -33,62 +32,49 @@ from skep.process.tasks import finish_in_thread
 from skep.process.times import SECOND_NS, from_api_time
 
 
-class StandbyTarget:
-    """Runs the passes of standby copies, and remembers which files each side has."""
+async def update_standby_copy(
+    target: CopyTarget, env: DataEnv, step: UpdateStandbyCopy, progress: StepProgress
+) -> StepDone:
+    """Run one pass, on the side that does not have the last complete one."""
+    find_program("rsync")
+    copy_id, volumes = step.OperationID, step.Source.Offer.Volumes
+    complete = await read_passes(env, copy_id, range(len(volumes)))
+    receipt = StandbyPass(Number=complete[0].Number + 1 if complete else 0, Time=step.Time)
+    names = [build_standby_name(copy_id, receipt.side, n) for n in range(len(volumes))]
+    stamps = target.get_stamps(copy_id)
+    with ExitStack() as files:
+        changed = {}
+        for index, (name, volume) in enumerate(zip(names, volumes, strict=True)):
+            await create_staging(env.volumes, copy_id, index, volume.Owner, empty=False, name=name)
+            remote = RemoteVolume(target.dialer, step.Source, volume.Name)
+            opened = await open_pass(env, remote, name, files, progress)
+            # A side without receipts may have lost files, whatever its stamps say.
+            known = stamps.get(name, set()) if complete[1:] else set()
+            if await finish_in_thread(has_changes, opened.listing, known):
+                changed[name] = opened
+        if changed:
+            await _check_room(env, names[0], [*changed.values()], is_first=not complete)
+            await delete_receipts(env, names)
+        for name, opened in changed.items():
+            entries = select_stale(opened.listing, stamps.get(name, set()))
+            stale = await finish_in_thread(invalidate_copies, opened.staging.path, entries)
+            stamps[name] = await stop_at_reserve(env, name, run_live_pass(opened, stale))
+    await write_receipts(env, names, receipt)
+    return StepDone()
 
-    def __init__(self, dialer: PeerDialer) -> None:
-        self._dialer = dialer
-        self._copied_stamps: dict[str, dict[str, set[int]]] = {}
 
-    def forget(self, copy_id: str) -> None:
-        """Release the memory of a copy that is deleted."""
-        self._copied_stamps.pop(copy_id, None)
-
-    async def update(
-        self, env: DataEnv, step: UpdateStandbyCopy, progress: StepProgress
-    ) -> StepDone:
-        """Run one pass, on the side that does not have the last complete one."""
-        find_program("rsync")
-        copy_id, volumes = step.OperationID, step.Source.Offer.Volumes
-        complete = await read_passes(env, copy_id, range(len(volumes)))
-        receipt = StandbyPass(Number=complete[0].Number + 1 if complete else 0, Time=step.Time)
-        names = [build_standby_name(copy_id, receipt.side, n) for n in range(len(volumes))]
-        stamps = self._copied_stamps.setdefault(copy_id, {})
-        with ExitStack() as files:
-            changed = {}
-            for index, (name, volume) in enumerate(zip(names, volumes, strict=True)):
-                await create_staging(
-                    env.volumes, copy_id, index, volume.Owner, empty=False, name=name
-                )
-                remote = RemoteVolume(self._dialer, step.Source, volume.Name)
-                opened = await open_pass(env, remote, name, files, progress)
-                known = stamps.get(name, set()) if complete[1:] else set()
-                if await finish_in_thread(has_changes, opened.listing, known):
-                    changed[name] = opened
-            if changed:
-                await _check_room(env, names[0], [*changed.values()], is_first=not complete)
-                await delete_receipts(env, names)
-            for name, opened in changed.items():
-                entries = select_stale(opened.listing, stamps.get(name, set()))
-                stale = await finish_in_thread(invalidate_copies, opened.staging.path, entries)
-                stamps[name] = await stop_at_reserve(env, name, run_live_pass(opened, stale))
-        await write_receipts(env, names, receipt)
-        return StepDone()
-
-    async def find_left_files(
-        self, env: DataEnv, step: FindLeftFiles, _progress: StepProgress
-    ) -> LeftFiles:
-        """Compare a kept copy with the offered volume."""
-        kept = env.build_mount(step.KeptName)
-        remote = RemoteVolume(self._dialer, step.Source, step.Source.Offer.Volumes[0].Name)
-        since_s = from_api_time(step.Since) // SECOND_NS
-        with create_listing(kept.path.parent) as own, create_listing(kept.path.parent) as present:
-            await remote.fetch_listing(present)
-            await list_files(kept, own.append, is_live=False)
-            count, paths = await finish_in_thread(
-                count_left_files, own, present, since_s, OUTPUT_LINES
-            )
-        return LeftFiles(Count=count, Paths=[f"/{p.decode(errors='replace')}" for p in paths])
+async def find_left_files(
+    target: CopyTarget, env: DataEnv, step: FindLeftFiles, _progress: StepProgress
+) -> LeftFiles:
+    """Compare a kept copy with the offered volume."""
+    kept = env.build_mount(step.KeptName)
+    remote = RemoteVolume(target.dialer, step.Source, step.Source.Offer.Volumes[0].Name)
+    since_s = from_api_time(step.Since) // SECOND_NS
+    with create_listing(kept.path.parent) as own, create_listing(kept.path.parent) as present:
+        await remote.fetch_listing(present)
+        await list_files(kept, own.append, is_live=False)
+        count, paths = await finish_in_thread(count_left_files, own, present, since_s, OUTPUT_LINES)
+    return LeftFiles(Count=count, Paths=[f"/{p.decode(errors='replace')}" for p in paths])
 
 
 async def _check_room(env: DataEnv, name: str, passes: list[VolumePass], *, is_first: bool) -> None:

@@ -29,11 +29,15 @@ from skep.process.tasks import finish_in_thread, run_concurrently
 
 
 class CopyTarget:
-    """Runs passes, and remembers which files each operation has copied."""
+    """Runs passes, and remembers which files each move or standby copy has."""
 
     def __init__(self, dialer: PeerDialer) -> None:
-        self._dialer = dialer
+        self.dialer = dialer
         self._copied_stamps: dict[str, dict[str, set[int]]] = {}
+
+    def get_stamps(self, operation_id: str) -> dict[str, set[int]]:
+        """Return the stamps of an operation's up-to-date files by volume, for a pass to update."""
+        return self._copied_stamps.setdefault(operation_id, {})
 
     def forget(self, operation_id: str) -> None:
         """Release the memory of an operation that has ended."""
@@ -42,7 +46,7 @@ class CopyTarget:
     async def copy(self, env: DataEnv, step: CopyVolumes, progress: StepProgress) -> CopyResult:
         """Run one pass over all volumes. Errors: Unavailable if a retry may succeed."""
         find_program("rsync")
-        stamps = self._copied_stamps.setdefault(step.OperationID, {})
+        stamps = self.get_stamps(step.OperationID)
         name = build_staging_name(step.OperationID, 0)  # all volumes are on its disk
         with ExitStack() as files:
             passes = [
@@ -74,7 +78,7 @@ class CopyTarget:
             get_plain_volume(env.volumes, volume.Name)  # or the install would fail, after the stop
             check_before_stop(env, volume.Name)
         name = await create_staging(env.volumes, step.OperationID, index, volume.Owner, empty=False)
-        remote = RemoteVolume(self._dialer, step, volume.Name)
+        remote = RemoteVolume(self.dialer, step, volume.Name)
         return await open_pass(env, remote, name, files, progress)
 
 

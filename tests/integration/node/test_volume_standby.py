@@ -7,7 +7,12 @@ import random
 
 import pytest
 
-from agent.data.copy.standby_target import StandbyTarget, read_standby_copy, seed_move
+from agent.data.copy.standby_target import (
+    find_left_files,
+    read_standby_copy,
+    seed_move,
+    update_standby_copy,
+)
 from agent.data.env import StepProgress
 from engine.volumes.create import create
 from engine.volumes.remove import remove
@@ -27,7 +32,7 @@ class Copy:
 
     def __init__(self, move):
         self.move, self.data, self.env = move, move.data, move.target.env
-        self.target = StandbyTarget(move.target.dialer)
+        self.target = move.target.target
 
     async def build_source(self, offer=None):
         offer = offer or await self.move.offer()
@@ -37,7 +42,7 @@ class Copy:
         """Run a pass, and return the bytes that rsync has received."""
         source, progress = await self.build_source(offer), StepProgress()
         step = steps.UpdateStandbyCopy(OperationID="op", Source=source, Time=time)
-        await self.target.update(self.env, step, progress)
+        await update_standby_copy(self.target, self.env, step, progress)
         return progress.done_bytes
 
     async def read(self):
@@ -123,6 +128,6 @@ async def test_left_files_are_missing_newer_or_changed_since_the_copy(copy, sinc
     source, since = await copy.build_source(), to_api_time(since_s * SECOND_NS)
     step = steps.FindLeftFiles(OperationID="op", Source=source, KeptName="kept", Since=since)
 
-    left = await copy.target.find_left_files(copy.env, step, StepProgress())
+    left = await find_left_files(copy.target, copy.env, step, StepProgress())
 
     assert (left.Count, left.Paths) == (2 + len(older), ["/missing", "/newer", *older])
