@@ -25,7 +25,7 @@ from skep.api.types.tasks import TaskStatus
 
 VERSION: Final = 4
 TASK_VERSION: Final = 3
-"""The newest version that a task can need, unless it is a member of a replication group."""
+"""The newest version that a task can need, unless it has a role probe or `skep.database`."""
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},

@@ -37,6 +37,11 @@ def to_api_time(time_ns: int) -> str:
     return f"{_format_seconds(seconds)}.{fraction:09}".rstrip("0") + "Z"
 
 
+def format_whole_seconds(time_ns: int) -> str:
+    """Format nanoseconds as RFC 3339, without the fraction of a second."""
+    return to_api_time(time_ns // SECOND_NS * SECOND_NS)
+
+
 def from_api_time(text: str) -> int:
     """Return nanoseconds since the epoch; 0 for the zero time and for invalid text.
 

@@ -52,7 +52,7 @@ _POLL_S: Final = 0.5
 _STORE_INTERVAL_S: Final = STORE_INTERVAL_NS / SECOND_NS
 _BACKOFF: Final = Backoff(initial_s=2.0, max_s=60.0)
 _TOLERATED_FAILURES: Final = 4
-"""These take longer than the leader needs to find a lost node, or a service to restart."""
+"""This many retries outlast the detection of a lost node, and a service's restart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class StandbyEnv:
 
 
 class _PassPaused(Conflict):
-    """A pass has given way."""
+    """A pass was ended early, for a reason that `explain_pause` gives."""
 
 
 class _PassRejected(Conflict):
@@ -152,15 +152,15 @@ class CopyUpdater:
     async def _watch(self, plan: StandbyPlan) -> NoReturn:
         while self._get_plan() and not explain_pause(self._env.store.view(), plan, self._id):
             await self._env.clock.sleep(_POLL_S)
-        raise _PassPaused("the pass gives way")
+        raise _PassPaused("the pass is paused")
 
     async def _count_failure(self, copy: StandbyCopy, error: SkepError) -> None:
         store = self._env.store
         log.info("volume.standby_pass_failed", copy_id=copy.id, error=error.message)
         self._failures += 1
         self._retry_s = self._env.clock.now_s() + _BACKOFF.delay_s(self._failures)
-        is_news = not copy.error or store.now_ns() - copy.failed_ns >= STORE_INTERVAL_NS
-        if self._failures > _TOLERATED_FAILURES and is_news:
+        should_store = not copy.error or store.now_ns() - copy.failed_ns >= STORE_INTERVAL_NS
+        if self._failures > _TOLERATED_FAILURES and should_store:
             is_rejected = isinstance(error, _PassRejected)
             await store.update(
                 lambda tx: record_failure(tx, copy.id, error.message, is_rejected=is_rejected)

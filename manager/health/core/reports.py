@@ -87,10 +87,6 @@ class HealthReports:
         if node_id in self.latest:
             self.put(node_id, _HEALTHY)
 
-    def get_lag_bytes(self, node_id: str, task_id: str) -> int | None:
-        """Return how far a standby trails its primary; None if that is unknown."""
-        return self.lags.get(node_id, {}).get(task_id)
-
     def get_paths_to(self, node_id: str) -> Mapping[str, BrokenPath]:
         """Return the broken paths that lead to a node, by the id of the reporting node."""
         return self._paths_to.get(node_id, {})

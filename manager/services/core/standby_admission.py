@@ -73,7 +73,7 @@ def iter_standby_labels(slot: VolumeConsumer) -> Iterator[tuple[str, Labels]]:
 def needs_one_moment(
     state: State, slots: Sequence[VolumeConsumer], volume: str, owner: str
 ) -> bool:
-    """Return whether a volume holds a database, or its backups show that it is like one."""
+    """Return whether a volume holds a database, or its backups need a consistent state."""
     is_database = any(is_database_of(slot, volume) for slot in slots)
     if is_database or not _is_shared(slots, volume):
         return is_database or not find_backup_settings(state, volume, owner).copies_live_files

@@ -45,7 +45,7 @@ async def test_tasks_report_role_and_sync_and_heartbeats_the_lag(cluster):
     assert await read_roles(cluster) == ["synced", "primary", "standby"]
     reports = cluster.leader.manager.app.state.cluster_env.health()
     assert {
-        get_slot(member): reports.get_lag_bytes(machine.node.node_id, member.task_id)
+        get_slot(member): reports.lags.get(machine.node.node_id, {}).get(member.task_id)
         for member, machine in group.machines.items()
     } == {1: 0, 2: None, 3: LAG_BYTES}
 

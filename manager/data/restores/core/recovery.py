@@ -25,7 +25,6 @@ from manager.data.restores.core.standby import (
     StandbyOffer,
     define_from_standby,
     describe_loss,
-    format_copy_time,
     get_volume_owner,
 )
 from manager.data.restores.core.start import start_restore
@@ -46,7 +45,7 @@ from skep.api.errors import Conflict
 from skep.api.types.claims import describe_data
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
-from skep.process.times import SECOND_NS, from_api_time, to_api_time
+from skep.process.times import format_whole_seconds, from_api_time
 
 
 class NodeData(Struct, frozen=True, kw_only=True):
@@ -233,7 +232,9 @@ def _choose_source(
     if newer and newer[0] != copy:
         plan.Warnings.append(f"{_describe_copy(state, newer[0])}, but that node is down")
     if copy and request.use_copies:
-        plan.Warnings.append(f"{source} gets its data as it was at {_format_time(copy)}")
+        plan.Warnings.append(
+            f"{source} gets its data as it was at {format_whole_seconds(copy.time_ns)}"
+        )
         return replace(define_volume(state, source, owner, group, None), copy=copy.name), copy
     if copy:
         messages = plan.Problems if stored or _is_needed(group, source) else plan.Warnings
@@ -259,7 +260,7 @@ def _choose_standby(
     name, offer = backup.name, request.standby_offers.get(backup.name)
     if offer is None:
         return None
-    subject = f"the standby copy of {name}, of {format_copy_time(offer.source.time_ns)},"
+    subject = f"the standby copy of {name}, of {format_whole_seconds(offer.source.time_ns)},"
     if backup.snapshot and from_api_time(backup.snapshot.Time) > offer.source.time_ns:
         if not explain_refusal(state, [backup]):
             return None
@@ -373,12 +374,8 @@ def _list_newer_copies(
 def _describe_copy(state: State, copy: MovedCopy) -> str:
     return (
         f"a move has left {copy.name} on {get_node_name(state, copy.node_id)}, with data of "
-        f"{_format_time(copy)} that no backup has"
+        f"{format_whole_seconds(copy.time_ns)} that no backup has"
     )
-
-
-def _format_time(copy: MovedCopy) -> str:
-    return to_api_time(copy.time_ns // SECOND_NS * SECOND_NS)
 
 
 def _find_copy_node(state: State, copies: Sequence[MovedCopy], named: Node | None) -> Node:

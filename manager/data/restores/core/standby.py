@@ -22,7 +22,7 @@ from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.errors import Conflict
 from skep.api.labels.table.backups import BACKUP_LOAD
 from skep.api.types.volume_steps import StandbyPass, build_standby_name
-from skep.process.times import SECOND_NS, from_api_time, to_api_time
+from skep.process.times import format_whole_seconds, from_api_time
 
 
 class StandbyOffer(Struct, frozen=True, kw_only=True):
@@ -132,13 +132,8 @@ def settle_standby_copies(tx: Transaction, operation: VolumeOperation) -> Volume
 
 
 def describe_loss(name: str, source: StandbySource, node_name: str) -> str:
-    """Say which writes a volume lacks on its standby copy."""
+    """Describe the writes that a volume's standby copy lacks."""
     return (
-        f"the writes to {name} after {format_copy_time(source.time_ns)} are lost, unless "
+        f"the writes to {name} after {format_whole_seconds(source.time_ns)} are lost, unless "
         f"{node_name} returns with its disk"
     )
-
-
-def format_copy_time(time_ns: int) -> str:
-    """Format the time of a copy, in whole seconds."""
-    return to_api_time(time_ns // SECOND_NS * SECOND_NS)

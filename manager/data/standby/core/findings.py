@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from manager.data.core.standby_plans import StandbyPlan, iter_labelled_slots, list_standby_plans
-from manager.data.restores.core.standby import describe_loss, format_copy_time
+from manager.data.restores.core.standby import describe_loss
 from manager.data.standby.core.passes import explain_pause
 from manager.data.standby.core.placement import choose_copy_node, explain_unfit, find_current_copy
 from manager.data.standby.core.takeover import (
@@ -30,6 +30,7 @@ from skep.api.errors import Conflict
 from skep.api.labels.table.standby_copies import STANDBY_COPIES
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
+from skep.process.times import format_whole_seconds
 
 _LIST: Final = "skep volume ls"
 
@@ -94,7 +95,9 @@ def _judge_copy(view: View, plan: StandbyPlan, now_ns: int) -> tuple[Level, str,
         return Level.WARNING, "standby-missing", f"nothing can start on its standby copy: {cause}"
     if copy.error or now_ns - (copy.time_ns or copy.meta.created_ns) > plan.late_after_ns:
         last_ns = list_standby_copies(view, plan.names[0], plan.owner)[0][0].time_ns
-        state = f"is of about {format_copy_time(last_ns)}" if last_ns else "is not complete"
+        state = (
+            f"dates from about {format_whole_seconds(last_ns)}" if last_ns else "is not complete"
+        )
         cause = copy.error or explain_pause(view, plan, copy.id) or f"{node_name} is still copying"
         return Level.WARNING, "standby-late", f"its standby copy is late, and {state}: {cause}"
     if not copy.time_ns:

@@ -182,7 +182,7 @@ def record_left_files(tx: Transaction, left: LeftData, files: LeftFiles) -> None
 
 
 def describe_left_files(left: LeftData, count: int) -> str:
-    """Say how many files only a kept copy has."""
+    """Describe the number of files that only a kept copy has."""
     files = {0: "no file", 1: "1 file"}.get(count, f"{count} files")
     return (
         f"{left.kept_name} on {get_restore(left.operation).recovered_node} has {files} that "

@@ -29,7 +29,12 @@ from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
-from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS, to_api_time
+from skep.process.times import (
+    DAY_NS,
+    HOUR_NS,
+    MINUTE_NS,
+    format_whole_seconds,
+)
 
 LATE_AFTER_NS: Final = 30 * MINUTE_NS
 STUCK_AFTER_NS: Final = 2 * MINUTE_NS
@@ -87,7 +92,8 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
         level = Level.ERROR if is_error else Level.WARNING
         return subject.report(level, "backup-failed", message, back_up)
     if is_late:
-        message = f"the backup of {_format_time(due_ns)} is late, and {_describe_last_backup(last)}"
+        due = format_whole_seconds(due_ns)
+        message = f"the backup of {due} is late, and {_describe_last_backup(last)}"
         return subject.report(Level.ERROR, "backup-late", message, back_up)
     is_relevant = last is not None and (record.schedule or is_recent(last.time_ns, now_ns))
     # Images declare volumes that always stay empty, beside the one with the data.
@@ -99,7 +105,7 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
     )
     if last is not None and is_relevant and last.is_empty and not may_be_empty:
         cause = "the dump command printed nothing" if last.is_dump else "the volume has no data"
-        message = f"the backup of {_format_time(last.time_ns)} is empty: {cause}"
+        message = f"the backup of {format_whole_seconds(last.time_ns)} is empty: {cause}"
         command = f"skep volume backups {record.volume}"
         return subject.report(Level.WARNING, "backup-empty", message, command)
     return None
@@ -109,7 +115,7 @@ def _describe_last_backup(last: GoodBackup | None) -> str:
     """Return a clause with the time of the last good backup."""
     if last is None:
         return "there is no good one"
-    return f"the last good one is of {_format_time(last.time_ns)}"
+    return f"the last good one is of {format_whole_seconds(last.time_ns)}"
 
 
 def _compute_deadline_ns(view: View, record: VolumeBackup, due_ns: int) -> int:
@@ -141,7 +147,7 @@ def _check_repository(view: View, record: BackupRepository, now_ns: int) -> Iter
         message += hide_in_text(failure.message)
         yield subject.report(Level.ERROR, "repository-check-failed", message, command)
     elif 0 < due_ns < now_ns - _CHECK_LATE_AFTER_NS:
-        message = f"its check of {_format_time(due_ns)} is late"
+        message = f"its check of {format_whole_seconds(due_ns)} is late"
         yield subject.report(Level.WARNING, "repository-check-late", message, command)
     if failure := _drop_cancelled(record.prune.failure):
         message = f"expired snapshots cannot be deleted: {hide_in_text(failure.message)}"
@@ -161,7 +167,7 @@ def is_stuck(operation: VolumeOperation, now_ns: int) -> bool:
 
 def _report_stuck(operation: VolumeOperation) -> Finding:
     message = f"its {operation.kind} has kept its tasks stopped since "
-    message += _format_time(operation.stopped_ns)
+    message += format_whole_seconds(operation.stopped_ns)
     message += f": {hide_in_text(operation.message)}" if operation.message else ""
     # After the switch, a cancel may start the tasks on a mix of old and new data.
     is_safe = not is_installing(operation)
@@ -180,7 +186,3 @@ def _report_stalled(operation: VolumeOperation) -> Finding:
     message += hide_in_text(operation.message)
     subject = get_subject(operation.volumes[0], operation.owner)
     return subject.report(Level.WARNING, "backup-stalled", message, "skep volume operations")
-
-
-def _format_time(time_ns: int) -> str:
-    return to_api_time(time_ns // SECOND_NS * SECOND_NS)

@@ -29,7 +29,7 @@ from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.stacks import DeployState, WatchState
-from skep.process.times import SECOND_NS, from_api_time, to_api_time
+from skep.process.times import format_whole_seconds, from_api_time
 
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
@@ -121,7 +121,7 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
 def _report_watch(revision: StackRevision, watch: WatchPeriod, now_ns: int) -> Finding | None:
     subject, title = FindingSubject("stack", revision.stack), name_deploy(revision)
     if watch.state is WatchState.WATCHING:
-        end = to_api_time(watch.ends_ns // SECOND_NS * SECOND_NS)
+        end = format_whole_seconds(watch.ends_ns)
         message = f"{title} is deployed, and is rolled back if it fails before {end}"
         command = f"skep stack status --until-stable {revision.stack}"
         return subject.report(Level.PROGRESS, "watching", message, command)
