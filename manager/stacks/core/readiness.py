@@ -25,9 +25,10 @@ from skep.api.types.readiness import PortReport, PortState
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.api.wire_version import supported_version
-from skep.process.times import MINUTE_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 _REPORTING_WIRE_VERSION: Final = 4
+_FIRST_REPORT_TIMEOUT_NS: Final = 2 * SECOND_NS
 
 
 def find_readiness_failure(
@@ -74,6 +75,12 @@ def get_probation_ns(task: Task, crashes: Sequence[Task]) -> int:
     """Return how long a task must run to outlast the crashed tasks of its slot, up to a minute."""
     runs_ns = (t.ended_ns - t.running_ns for t in crashes if get_slot_key(t) == get_slot_key(task))
     return min(max(runs_ns, default=0), MINUTE_NS)
+
+
+def get_report_deadline_ns(service: Service, task: Task) -> int:
+    """Return until when a deploy waits for the first report on a task's ports; 0 for no wait."""
+    is_awaited = task.status.Readiness is None and _list_judged_ports(service)
+    return task.running_ns + _FIRST_REPORT_TIMEOUT_NS if is_awaited else 0
 
 
 def iter_port_faults(

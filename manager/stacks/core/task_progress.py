@@ -23,7 +23,12 @@ from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slo
 from manager.orchestrator.groups.core.group import read_group
 from manager.orchestrator.groups.core.scaling import is_shrinking
 from manager.stacks.core.primaries import explain_missing_primary, needs_only_primary
-from manager.stacks.core.readiness import find_readiness_failure, get_probation_ns, list_new_crashes
+from manager.stacks.core.readiness import (
+    find_readiness_failure,
+    get_probation_ns,
+    get_report_deadline_ns,
+    list_new_crashes,
+)
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.core.task_errors import describe_errors, get_error, list_failures
 from manager.state.core.query import View
@@ -88,6 +93,8 @@ def assess_tasks(
         for task in started
         if not task.ended_ns
     ]
+    if revision.state is not DeployState.ROLLING_BACK:
+        monitor_ends_ns += [get_report_deadline_ns(service, t) for t in started if not t.ended_ns]
     is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
     group_wait = _explain_group_wait(view, service, now_ns)
     if len(started) >= wanted and not (is_in_monitor_period or is_updating(service) or group_wait):

@@ -370,3 +370,19 @@ async def test_new_database_gets_half_the_deadline_with_old_defaults(
 
     assert await deploy(cluster, defaults=defaults, BIND=bind, **database) == ""
     assert wait_s < asyncio.get_running_loop().time() - started_s < wait_s + 15
+
+
+@simulated(managers=1)
+async def test_first_deploy_with_a_short_monitor_waits_for_the_report_on_ports(cluster):
+    web = build_service() | {"UpdateConfig": {"Monitor": 10**6}}
+    body = {"Spec": {"Name": "site", "Services": [web]}, "Defaults": "0.5.0"}
+    await cluster.request("POST", "/stacks/site/deploy", body)
+
+    while True:
+        await asyncio.sleep(0.02)
+        status = await cluster.request("GET", "/stacks/site")
+        if DeployState(status["Revision"]["State"]).is_final:
+            break
+
+    assert status["Revision"]["State"] == "deployed"
+    assert not status["Services"][0].get("Unproven")
