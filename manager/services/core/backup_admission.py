@@ -23,6 +23,7 @@ from manager.services.core.backup_settings import (
     group_by_volume,
     select_own_mounts,
 )
+from manager.services.core.databases import explain_recipe_stop
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.replication import is_replication_group
 from manager.trust.core.checks import get_image
@@ -174,7 +175,7 @@ def review_backups(
         is_one_stack = bool(mounts[0].owner) and len({mount.owner for mount in mounts}) == 1
         conflicts = errors if is_stack_complete or not is_one_stack else warnings
         conflicts += [f"volume {volume}: {text}" for text in _iter_conflicts(mounts)]
-        errors += [f"volume {volume}: {text}" for text in _iter_errors(settings)]
+        errors += [f"volume {volume}: {text}" for text in _iter_errors(settings, mounts[0].spec)]
         warnings += [f"volume {volume}: {text}" for text in _iter_warnings(settings, mounts)]
         if reason := explain_foreign_repository(state, settings.owner, settings.repository):
             warnings.append(f"volume {volume}: its backups will fail: {reason}")
@@ -198,7 +199,7 @@ def _iter_conflicts(mounts: Sequence[LabelledMount]) -> Iterator[str]:
                 break
 
 
-def _iter_errors(settings: BackupSettings) -> Iterator[str]:
+def _iter_errors(settings: BackupSettings, spec: ServiceSpec) -> Iterator[str]:
     if not settings.repository and (settings.schedule or settings.is_on_deploy):
         yield (
             f"its backups need a repository: add the label {BACKUP_REPOSITORY}, or set the "
@@ -210,6 +211,13 @@ def _iter_errors(settings: BackupSettings) -> Iterator[str]:
         yield (
             f"the label {BACKUP_STOP} leaves no task in which {BACKUP_DUMP}, {BACKUP_BEFORE} or "
             f"{BACKUP_AFTER} could run: remove it, or remove the commands"
+        )
+    database = find_database(spec.TaskTemplate, spec.Labels) if is_replication_group(spec) else None
+    if database and settings.stops and (settings.schedule or settings.is_on_deploy):
+        yield (
+            f"no backup stops a replication group, and the recipe cannot dump {spec.Name}, since "
+            f"{explain_recipe_stop(database)}: change that, or add the labels {BACKUP_DUMP} and "
+            f"{BACKUP_LOAD}"
         )
 
 
@@ -247,7 +255,7 @@ def _iter_split_sets(spec: ServiceSpec, settings: Mapping[str, BackupSettings]) 
     """Warn if a service stops for the backup of only some of the volumes that it writes to."""
     mounts = filter(is_data_volume, list_mounts(spec.TaskTemplate))
     names = [name for mount in mounts for _, name in list_volume_names(spec, mount)[:1]]
-    stopped = next((settings[n] for n in names if n in settings and settings[n].stops), None)
+    stopped = next((s for s in map(settings.get, names) if s and s.stops and s.is_labelled), None)
     for name in names:
         if stopped and not (name in settings and settings[name].is_backed_up_with(stopped)):
             yield (

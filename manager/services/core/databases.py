@@ -21,7 +21,7 @@ from skep.api.labels.table.services import VOLUME_USE
 from skep.api.labels.value_types import MAX_COMMAND_LENGTH
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target
-from skep.api.recipes.declared import find_database
+from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.types.claims import VolumeUse
 from skep.api.types.services import ServiceSpec
 
@@ -59,6 +59,11 @@ def map_recipe_labels(spec: ServiceSpec, image_volumes: Collection[str]) -> dict
     if database.explain_no_dump():
         return dict.fromkeys(targets, labels | {BACKUP_STOP.name: "true"})
     return dict.fromkeys(targets, labels | {BACKUP_DUMP.name: database.build_dump()})
+
+
+def explain_recipe_stop(database: DeclaredDatabase) -> str:
+    """Return the reason for a stop that `map_recipe_labels` has chosen instead of a dump."""
+    return database.explain_no_dump() or "its data is in a volume of the image"
 
 
 def with_recipe_labels(own: Labels, recipe: Labels) -> dict[str, str]:

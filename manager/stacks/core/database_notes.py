@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from manager.services.core.backup_mounts import list_labelled_mounts
 from manager.services.core.backup_settings import merge_labels
+from manager.services.core.databases import explain_recipe_stop
 from manager.state.core.transaction import Transaction
 from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_QUERY, BACKUP_STOP
 from skep.api.labels.table.services import MOVE_FLUSH
@@ -35,10 +36,9 @@ def _iter_parts(
         container and container.Healthcheck and container.Healthcheck.Test
     ):
         yield "a health check"
-    reason = database.explain_no_dump() or "its data is in a volume of the image"
     texts = {
         BACKUP_DUMP.name: "backups as dumps",
-        BACKUP_STOP.name: f"a stop for each backup (since {reason})",
+        BACKUP_STOP.name: f"a stop for each backup (since {explain_recipe_stop(database)})",
         BACKUP_QUERY.name: "a query for trial restores",
     }
     for mount in list_labelled_mounts(tx, spec, stack):
