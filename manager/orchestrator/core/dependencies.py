@@ -120,11 +120,13 @@ class DependencyWait(NamedTuple):
 
     is_for_node:           the tasks wait for a down node, rather than for a dependency.
     has_unmet_conditions:  a dependency is not ready, whether or not the new tasks wait for it.
+    is_for_password:       a database has yet to accept the password that the update brings.
     """
 
     reason: str
     is_for_node: bool
     has_unmet_conditions: bool
+    is_for_password: bool = False
 
 
 def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
@@ -135,10 +137,14 @@ def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
     and for the database whose new password it brings.
     """
     unmet = "" if service.is_removed else describe_unmet_conditions(view, service)
-    if unmet and not has_started(view, service):
-        return DependencyWait(unmet, is_for_node=False, has_unmet_conditions=True)
-    if database := describe_awaited_password(view, service):
-        return DependencyWait(database, is_for_node=False, has_unmet_conditions=bool(unmet))
+    database = describe_awaited_password(view, service)
+    if reason := (unmet if unmet and not has_started(view, service) else database):
+        return DependencyWait(
+            reason,
+            is_for_node=False,
+            has_unmet_conditions=bool(unmet),
+            is_for_password=bool(database),
+        )
     node = describe_awaited_node(view, service)
     return DependencyWait(node, is_for_node=bool(node), has_unmet_conditions=bool(unmet))
 

@@ -91,7 +91,8 @@ def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool
     is_same_version = draft.service_for(task) is version
     if not is_same_version or not may_reload(version, task, draft.nodes.get(task.node_id)):
         return False
-    draft.reload(task, version)
+    if not draft.view.waits_for_password:  # otherwise a later pass reloads the task
+        draft.reload(task, version)
     return True
 
 

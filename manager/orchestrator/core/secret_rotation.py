@@ -47,7 +47,7 @@ def _rotate_slots(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
         elif current or _has_replacement_exited(draft, tasks[-1]):
             busy_count += 1
-        else:
+        elif not draft.view.waits_for_password:
             waiting.append(outdated[0])
     parallelism = policy.parallelism
     for task in waiting[: max(parallelism - busy_count, 0)] if parallelism else waiting:

@@ -52,6 +52,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     allows_stand_ins:    its spec and the compatibility level allow stand-ins (stand_ins.py).
     is_exclusive_job:    its attempts must not overlap (exclusive_jobs.py).
     waits_for_attempt:   its tasks are held, because an earlier attempt may still run.
+    waits_for_password:  its tasks keep their secrets until a database accepts its new password.
     moving_task_ids:     the members of a replication group that a volume move is about to stop.
     waits_only_for_group:
                          `unmet_dependencies` names only the members of a dissolving group.
@@ -87,6 +88,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     allows_stand_ins: bool = False
     is_exclusive_job: bool = False
     waits_for_attempt: bool = False
+    waits_for_password: bool = False
     moving_task_ids: frozenset[str] = frozenset()
     waits_only_for_group: bool = False
     omitted: OmittedSlots | None = None

@@ -81,6 +81,26 @@ def test_clients_get_a_rotated_password_after_the_server(shop, options):
     assert (list_keys(shop, "web"), list_states(shop)) == ([b"new"], [R.DONE] * 2)
 
 
+@pytest.mark.parametrize("mode", [{}, {"skep.secrets.change-mode": "none"}])
+@pytest.mark.parametrize("strategy", [{}, CANARY])
+def test_clients_wait_for_the_server_in_a_rollout_and_in_a_reload(shop, mode, strategy):
+    deploy_slow_database(shop, release(b"old", client_labels=mode | strategy))
+    shop.start(release(b"old", client_labels=mode | strategy, Image="v2"))
+    shop.wait(30)
+    tasks = live_tasks(shop.view, shop.get("web"))
+    count, stable = len(tasks), min(tasks, key=lambda task: task.running_ns)
+
+    rotate(shop, b"new")
+
+    shop.wait(15)
+    assert list_keys(shop, "web") == [b"old"] * count
+    shop.crash("web", stable.spec)
+    shop.wait(25)
+    assert list_keys(shop, "web") == [b"old"] * count
+    shop.wait(40)
+    assert list_keys(shop, "web") == [b"new"] * count
+
+
 def test_refused_rotation_halts_and_clients_keep_the_valid_password(shop):
     deploy_slow_database(shop, release(b"old"))
     rotate(shop, b"new")
@@ -184,6 +204,33 @@ def test_recipe_alone_brings_no_retention(shop):
     shop.deploy(stack(database()))
 
     assert list_backup_settings(shop.view) == {}
+
+
+@pytest.mark.parametrize("labels", [{}, {"skep.backup.keep": "daily=3"}])
+def test_only_a_volume_with_backup_labels_warns_of_a_split_set(shop, labels):
+    rows = volume("rows", FOLDER, VolumeOptions=VolumeOptions(Subpath="a", Labels=labels))
+
+    warnings = shop.plan(stack(database(mount=rows))).Warnings
+
+    assert ("not backed up together" in str(warnings)) == bool(labels)
+
+
+@pytest.mark.parametrize(
+    ("target", "schedule", "is_refused"),
+    [(FOLDER, "0 3 * * *", False), ("/rows", "0 3 * * *", True), ("/rows", "off", False)],
+)
+def test_group_gets_no_schedule_that_needs_the_stop_of_a_recipe(shop, target, schedule, is_refused):
+    labels = {
+        "skep.database": "postgres",
+        "skep.stateful": "true",
+        "skep.replication.primary": "is-primary",
+        "skep.backup.schedule": schedule,
+    }
+    group = app("db", volume("rows-{{.Task.Slot}}", target), count=3, labels=labels)
+
+    errors = shop.plan(stack(group)).Errors
+
+    assert (f"since it mounts no volume at {FOLDER}" in str(errors)) == is_refused
 
 
 def test_plan_shows_only_the_parts_that_the_user_has_not_replaced(shop):
