@@ -14,3 +14,5 @@ COPY core/*.py /opt/skep-member/skep/postgres_member/core/
 COPY skep-member.sh /usr/local/bin/skep-member
 RUN chmod -R a+rX /opt/skep-member/skep && chmod 755 /usr/local/bin/skep-member \
     && ln -sf skep-member /usr/local/bin/skep-member-rewind
+# A program that the image's Python cannot load fails here, before it replaces a running server.
+RUN PYTHONPATH=/opt/skep-member /usr/bin/python3 -B -c 'import skep.postgres_member.__main__'

@@ -39,7 +39,8 @@ major=$(postgres --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')
 if has_patroni; then
     echo "The image already has Patroni $version."
 elif command -v apt-get >/dev/null; then
-    apt-get update -q
+    # PostgreSQL's own repository drops old releases of Debian. These packages do not need it.
+    apt-get update -q || echo "Continuing with the repositories that have answered." >&2
     DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
         ca-certificates $(name_packages python3)
     rm -rf /var/lib/apt/lists/*
