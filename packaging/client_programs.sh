@@ -148,6 +148,13 @@ install_mongodb() { # for `make test-soak`; its licence is not open source, so i
     conda_install "$PWD/env" mongodb=8.0.23 mongo-tools=100.13.0
 }
 
+install_mongosh() { # for `make test-soak`; neither Debian nor conda-forge has it
+    echo '{"dependencies": {"mongosh": "2.5.0"}}' >package.json
+    install_node
+    mkdir -p env/bin
+    ln -s "$(command -v node)" "$PWD/node_modules/.bin/mongosh" env/bin
+}
+
 install_debian13() { # HAProxy and restic of Debian 13; HAProxy is linked to that release's own libraries
     local take=$top/../../packaging/take_packages.sh libraries loader
     { "$take" trixie "$PWD/tree" restic haproxy libc6 libcrypt1 libgcc-s1 libjemalloc2 liblua5.4-0 libopentracing1 \

@@ -1,4 +1,4 @@
-"""Make a database's server accept the passwords of its task.
+"""Make a database's server accept the passwords of its task, or only check that it does.
 
 The script is idempotent and needs no former password, so a rotation, a rollback, a restore and a
 crash are one case: a task starts. A failure never ends the task, whose clients may still have a

@@ -15,16 +15,14 @@ from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import check_certificate_secret
 from manager.gateway.core.maintenance import check_page_config
 from manager.gateway.core.offline_nodes import list_password_warnings
-from manager.orchestrator.core.database_passwords import (
-    changes_client_password,
-    list_password_variables,
-)
+from manager.orchestrator.core.database_passwords import changes_client_password
 from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.rollouts.core.changes import record_service_change
 from manager.secrets.core.expiry import describe_expired
 from manager.secrets.core.label_references import check_new_version, find_label_referrers
+from manager.secrets.core.password_rotation import check_password_rotation, list_rotation_warnings
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 from manager.state.core.query import Rows
@@ -71,15 +69,8 @@ def distribute_version(
     }
     services: list[Service] = _update_services(tx, new_ids, author)
     warnings = warnings or describe_expired(current, tx.now_ns)
-    warnings += [
-        f"the database {spec.Name} restarts with the new password: clients that take it from "
-        "elsewhere need it too"
-        for spec in (service.spec for service in services)
-        if list_password_variables(spec)
-        and changes_client_password(
-            tx, spec.TaskTemplate, _with_new_ids(spec, new_ids).TaskTemplate
-        )
-    ]
+    for service in services:
+        warnings += list_rotation_warnings(tx, service.spec, _with_new_ids(service.spec, new_ids))
     return RotateResponse(
         ID=current.id,
         Version=get_number(rows, current),
@@ -110,6 +101,7 @@ def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -
     for service in services:
         for spec in specs_in_use(tx, service):
             check_variable_values(tx, _with_new_ids(spec, new_ids))
+        check_password_rotation(tx, service.spec, _with_new_ids(service.spec, new_ids))
         _rotate_service(tx, service, new_ids, author)
     return services
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from manager.gateway.core.offline_nodes import find_password_secret
 from manager.orchestrator.claims.core.hazards import serves_database
-from manager.orchestrator.core.database_passwords import list_password_ids
+from manager.orchestrator.core.database_passwords import list_managed_passwords, list_password_ids
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.expiry import inherit_labels
@@ -273,7 +273,7 @@ def _changes_only_settings(changeset: Changeset, current: Secret, data: bytes) -
 
 
 def _is_database_password(tx: Transaction, current: Secret) -> bool:
-    specs = (service.spec for service in _list_consumers(tx, current))
+    specs = (s.spec for s in _list_consumers(tx, current) if list_managed_passwords(s.spec))
     is_source = any(current.id in list_password_ids(s.TaskTemplate, s.Labels) for s in specs)
     return is_source and not _is_env_file(tx, current)
 

@@ -89,6 +89,7 @@ RECIPES = {
     "mysql": (configure(example("backup-recipes.md", "mysql"), **MYSQL_SETTINGS), MYSQL, LARGE_ROW),
     "mariadb": (
         configure(example("backup-recipes.md", "mariadb"), **MYSQL_SETTINGS),
+        "grep -qx port=3306 /var/lib/mysql/.my-healthcheck.cnf && "
         "mariadb --defaults-extra-file=/var/lib/mysql/.my-healthcheck.cnf -e 'DO 0' && "
         + MYSQL.replace("mysql", "mariadb"),
         LARGE_ROW,
@@ -189,7 +190,7 @@ def test_recipe_brings_the_rows_back(swarm, name):
 
     assert "dump lacks" not in shell.run(manager, f"skep volume backup {name}_rows")
     run_client(manager, name, client, change)
-    if name != "mongo":  # its stand-in lacks mongosh
+    if name != "mongo":  # its stand-in lacks mongosh: see test_recipe_scripts.py
         flush(manager, name)
     assert "is proven" in shell.run(manager, f"skep volume trial {name}_rows", timeout_s=200)
     shell.run(manager, f"skep volume restore {name}_rows --replace", timeout_s=200)

@@ -34,7 +34,7 @@ def accepts(host, stack, password):
     return host.docker("exec", container, *login, check=False).returncode == 0
 
 
-def deploy(host, stack):
+def deploy(host, stack, **fields):
     """Deploy a database that logs every statement, and a client with the same secret."""
     kind, secret = stack.partition("-")[0], "/run/secrets/db_password"
     compose = yaml.safe_load(
@@ -50,6 +50,7 @@ def deploy(host, stack):
             "MYSQL_USER": "shop",
             "MYSQL_PASSWORD_FILE": secret,
         }
+    db |= fields
     web = {"image": "busybox", "command": "sleep 1000", "stop_signal": "SIGKILL"}
     compose["services"]["web"] = web | {"secrets": ["db_password"]}
     compose["secrets"]["db_password"]["name"] = stack
@@ -101,10 +102,31 @@ def test_refused_password_leaves_the_server_and_its_clients_working(swarm, kind)
     web = find_container(host, f"{stack}_web")
 
     rotate = example("change-a-password.md", "declared", {"db_password": stack})
-    output = shell.run(host, rotate, exit_code=3, timeout_s=200)
+    output = shell.run(host, rotate, exit_code=1, timeout_s=200)
 
     assert "it has refused the change" in output
     assert accepts(host, stack, "first")
-    shell.run(host, f"skep secret rollback {stack}", timeout_s=200)
+    db = find_container(host, f"{stack}_db")
+    assert host.docker("exec", db, "cat", "/run/secrets/db_password").stdout == "first\n"
     assert find_container(host, f"{stack}_web") == web
+    host.docker("stack", "rm", stack)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("kind", ["mysql", "mariadb"])
+def test_rotation_under_an_own_entrypoint_needs_the_change_of_all_accounts(swarm, kind):
+    host, stack = swarm[0], f"{kind}-own"
+    deploy(host, stack, entrypoint=["env", "docker-entrypoint.sh"])
+
+    def change_and_rotate(password, accounts, exit_code):
+        sql = "".join(f"ALTER USER {account} IDENTIFIED BY 'second';" for account in accounts)
+        host.docker("exec", find_container(host, f"{stack}_db"), kind, f"-p{password}", "-e", sql)
+        return shell.run(
+            host, f"echo second | skep secret rotate {stack} -", exit_code, timeout_s=300
+        )
+
+    assert "in the server first" in change_and_rotate("first", ["shop", "root@localhost"], 1)
+    change_and_rotate("second", ["root"], 0)
+
+    assert accepts(host, stack, "second")
     host.docker("stack", "rm", stack)

@@ -33,7 +33,7 @@ def apply_recipe(
             StartInterval=own.StartInterval or SECOND_NS,
         )
         request = replace(request, Healthcheck=check)
-    if recipe.start and database.passwords:
+    if recipe.start and database.sets_passwords:
         script = database.build_script(recipe.start, 'exec "$@"')
         entrypoint = ["sh", "-c", script, "sh", *(image.Entrypoint or ())]
         request = replace(request, Entrypoint=entrypoint, Cmd=request.Cmd or image.Cmd or None)

@@ -25,9 +25,15 @@ from skep.api.types.tasks import TaskSpec, TaskState
 
 
 def list_password_variables(spec: ServiceSpec) -> tuple[str, ...]:
-    """Return the variables whose values a service's tasks set in their server."""
+    """Return the variables whose values a service's server must accept."""
     database = find_database(spec.TaskTemplate, spec.Labels)
     return () if database is None else database.passwords
+
+
+def list_managed_passwords(spec: ServiceSpec) -> tuple[str, ...]:
+    """Return the variables whose values a service's tasks set in their server."""
+    database = find_database(spec.TaskTemplate, spec.Labels)
+    return database.passwords if database and database.sets_passwords else ()
 
 
 def list_password_ids(template: TaskSpec, labels: Mapping[str, str]) -> set[str]:

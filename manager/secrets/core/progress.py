@@ -15,6 +15,7 @@ from manager.orchestrator.core.blocked_update import get_blocked_reason
 from manager.orchestrator.core.database_passwords import (
     describe_awaited_password,
     lacks_password,
+    list_password_ids,
     list_password_variables,
 )
 from manager.orchestrator.core.defaults import update_policy
@@ -59,7 +60,7 @@ def assess_rotation(
     services = [
         s for s in services if s.job is None and references_any(s.spec.TaskTemplate, all_ids)
     ]
-    pairs = [(s, _assess_service(view, s, set(other_ids), now_ns)) for s in services]
+    pairs = [(s, _assess_service(view, s, version_id, set(other_ids), now_ns)) for s in services]
     has_failed_database = any(
         rotation.State in (RotationState.HALTED, RotationState.ROLLED_BACK)
         for service, rotation in pairs
@@ -74,19 +75,27 @@ def assess_rotation(
 
 
 def _assess_service(
-    view: View, service: Service, other_ids: set[str], now_ns: int
+    view: View, service: Service, version_id: str, other_ids: set[str], now_ns: int
 ) -> ServiceRotation:
     tasks = [task for task in view.tasks.by(service=service.id) if _is_relevant(view, task)]
     state, message = _compute_state(view, service, tasks, other_ids, now_ns)
     previous = service.previous_spec if is_updating(service) else None
     has_outdated_tasks = any(not other_ids.isdisjoint(list_notified_ids(task)) for task in tasks)
+    is_password = version_id in list_password_ids(service.spec.TaskTemplate, service.spec.Labels)
     return ServiceRotation(
         Service=service.spec.Name,
         State=state,
         Message=sanitize_line(message),
         IsPending=has_outdated_tasks
-        or (previous is not None and references_any(previous.TaskTemplate, other_ids)),
+        or (previous is not None and references_any(previous.TaskTemplate, other_ids))
+        or (is_password and state is not RotationState.DONE),
+        IsRefused=is_password and _has_refused_password(tasks, other_ids),
     )
+
+
+def _has_refused_password(tasks: list[Task], other_ids: set[str]) -> bool:
+    new_tasks = (task for task in tasks if not references_any(task.spec, other_ids))
+    return any(TaskReason.PASSWORD_REFUSED in task.reasons for task in new_tasks)
 
 
 def _compute_state(
@@ -122,11 +131,7 @@ def _compute_state(
         return RotationState.DONE, summary
     stall_reason = _find_stall_reason(view, service, tasks)
     is_stuck = idle_ns > (BLOCKED_TIMEOUT_NS if stall_reason else NO_PROGRESS_TIMEOUT_NS)
-    if any(
-        TaskReason.PASSWORD_REFUSED in task.reasons
-        for task in tasks
-        if not references_any(task.spec, other_ids)
-    ):
+    if _has_refused_password(tasks, other_ids):
         is_stuck = True
     elif any(map(lacks_password, tasks)) or describe_awaited_password(view, service):
         # A replication group needs a switchover first. The database's own state shows a failure.

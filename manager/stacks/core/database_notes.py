@@ -46,5 +46,5 @@ def _iter_parts(
         yield from (text for key, text in texts.items() if key in applied)
     if database.build_flush() and not MOVE_FLUSH.is_set(spec.Labels):
         yield "a flush before moves"
-    if database.passwords:
+    if database.sets_passwords:
         yield "password changes in the server"

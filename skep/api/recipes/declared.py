@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from shlex import join, quote
 from typing import Final
@@ -57,11 +57,32 @@ class DeclaredDatabase(Struct, frozen=True):
 
     @property
     def passwords(self) -> tuple[str, ...]:
-        """The variables whose values the node sets in the server."""
-        return () if self.recipe.start and not self._has_plain_command else self.recipe.passwords
+        """The variables whose values each task tests with a login."""
+        return () if self.find_login_obstacle() else self.recipe.passwords
+
+    @property
+    def sets_passwords(self) -> bool:
+        """Whether each task also sets these values in the server."""
+        can_start = self._has_plain_command or not self.recipe.start
+        return self.recipe.changed_by == "recipe" and can_start
+
+    def find_login_obstacle(self) -> str:
+        """Return the option with which a login may not reach the server; "" if there is none."""
+        words = self._words if self.recipe.no_login_for else []
+        return next(
+            (m[0] for word in words if (m := re.search(self.recipe.no_login_for, word))), ""
+        )
+
+    def may_hide_password(self, variables: Collection[str]) -> bool:
+        """Return whether the service's own script may supply a password that the server stores."""
+        names = {name + suffix for name in self.recipe.passwords for suffix in ("", "_FILE")}
+        if not names or self.recipe.changed_by == "restart" or self._has_plain_command:
+            return False
+        lacks_variable = names.isdisjoint(variables) and not has_role_probe(self.labels)
+        return lacks_variable or not names.isdisjoint(self._words)
 
     def list_password_source_ids(self) -> set[str]:
-        """Return the secrets and configs that may supply these variables."""
+        """Return the secrets and configs that may supply the `passwords`."""
         if not self.passwords:
             return set()
         by_name = find_sources(self.template, self.labels)
@@ -171,8 +192,12 @@ class DeclaredDatabase(Struct, frozen=True):
     def _has_plain_command(self) -> bool:
         return self._has_plain_arguments and not self._container.Command
 
+    @property
+    def _words(self) -> list[str]:
+        return re.split(r"[\s=]+", " ".join([*self._container.Command, *self._container.Args]))
+
     def _find_option(self, names: Sequence[str]) -> str:
-        words = re.split(r"[\s=]+", " ".join([*self._container.Command, *self._container.Args]))
+        words = self._words
         for name in names:
             with suppress(ValueError, IndexError):
                 return words[words.index(name) + 1]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import tomllib
 from collections.abc import Mapping
 from importlib.resources import files
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from msgspec import Struct, convert
 
@@ -31,9 +31,12 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     own_files:       the names in the data's folder that a dump stands for.
     stops_for:       matches the arguments and variables with which the dump cannot work.
     needs_login:     as `stops_for`, unless the service has `login_variable`.
-    passwords:       the variables whose values the server is made to accept.
+    passwords:       the variables whose values the server must accept.
+    other_passwords: the variables with passwords that no login checks, such as hashes.
+    changed_by:      how the server gets a new password.
+    no_login_for:    matches the arguments with which `set_passwords` may not reach the server.
     start:           precedes the image's entrypoint, and may change its arguments.
-    set_passwords:   exits with 0 once the server accepts the passwords.
+    set_passwords:   exits with 0 once the server accepts the passwords. It may only log in.
     load:            gets the server's options as arguments, and sees no init scripts.
     """
 
@@ -50,6 +53,9 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     needs_login: str = ""
     login_variable: str = ""
     passwords: tuple[str, ...] = ()
+    other_passwords: tuple[str, ...] = ()
+    changed_by: Literal["recipe", "user", "restart"] = "user"
+    no_login_for: str = ""
     setup: str = ""
     health: str = ""
     start: str = ""

@@ -121,12 +121,14 @@ class ServiceRotation(Struct, frozen=True, kw_only=True):
     """The progress of one service's update to a new version.
 
     IsPending: some tasks still use another version, or the update that replaces them has not ended.
+    IsRefused: the service is a declared database whose server refuses the version as a password.
     """
 
     Service: str
     State: RotationState
     Message: str
     IsPending: bool = False
+    IsRefused: bool = False
 
 
 class RotationStatus(Struct, frozen=True, kw_only=True):

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct
 
 from manager.orchestrator.claims.core.hazards import build_data_hazard, runs_database
-from manager.orchestrator.core.database_passwords import list_password_variables
+from manager.orchestrator.core.database_passwords import list_managed_passwords
 from manager.stacks.core.digests import compute_keyed_digest
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
@@ -70,7 +70,7 @@ def compare_databases(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Da
         return None
     names = _list_changed_settings(identity, before, after)
     # Without the old spec's recipe, no rollback would set the former password again.
-    managed = {*list_password_variables(old)} & {*list_password_variables(new)}
+    managed = {*list_managed_passwords(old)} & {*list_managed_passwords(new)}
     return DatabaseChange(
         identity, before, after, sorted({*names} - managed), sorted({*names} & managed)
     )
@@ -90,8 +90,8 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
             f"{setting} names another data directory, so the database starts without its data",
             f"take back the change of {setting}, or move the files first",
         ).as_blocking(old_directory, new_directory)
-    adopted = [name for name in list_password_variables(new) if after.get(name)]
-    if adopted and not list_password_variables(old):
+    adopted = [name for name in list_managed_passwords(new) if after.get(name)]
+    if adopted and not list_managed_passwords(old):
         yield Hazard(
             Kind=HazardKind.CREDENTIAL.value,
             Object=f"service {new.Name}",

@@ -118,7 +118,24 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
         args.detach = True
         if not args.format:  # keep stdout to one line, which scripts parse
             result = replace(result, Jobs=[], Warnings=[*result.Warnings, *_describe_jobs(result)])
-    return _print_and_wait(api, args, kind, result, outcome)
+    exit_code = _print_and_wait(api, args, kind, result, outcome)
+    if exit_code == ExitCode.HALTED and not result.Unchanged:
+        return _roll_back_if_refused(api, args, kind, result)
+    return exit_code
+
+
+def _roll_back_if_refused(
+    api: ApiClient, args: argparse.Namespace, kind: str, rotation: RotateResponse
+) -> ExitCode:
+    """Undo a halted rotation if a database refuses it. Its backups need the valid password."""
+    status = api.get(api_path(f"{kind}s", rotation.ID, "rotation"), RotationStatus)
+    names = [service.Service for service in status.Services if service.IsRefused]
+    if not names or not status.IsCurrent:
+        return ExitCode.HALTED
+    print_warning(f"rolling {args.name} back, since {', '.join(names)} refuses the new password")
+    path = api_path(f"{kind}s", args.name, "rollback")
+    watch_rotation(api, args, kind, api.post(path, RotateResponse, body=RollbackRequest()))
+    return ExitCode.FAILED
 
 
 def _add_rollback_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
@@ -288,7 +305,8 @@ def _report_result(
             progress.warn(f"{service.Service} has not taken the version: {service.Message}")
     if states.isdisjoint(_FAILED_STATES):
         return ExitCode.OK
-    progress.warn(f"rotate to other content, or go back with `skep {kind} rollback {name}`")
+    if not any(service.IsRefused for service in services):  # its message has the remedy
+        progress.warn(f"rotate to other content, or go back with `skep {kind} rollback {name}`")
     return ExitCode.FAILED if RotationState.ROLLED_BACK in states else ExitCode.HALTED
 
 

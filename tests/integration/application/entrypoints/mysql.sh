@@ -29,7 +29,8 @@ export MYSQL_PWD="$MYSQL_ROOT_PASSWORD"
 if [ $client = mariadb ]; then
     token=$(cat /proc/sys/kernel/random/uuid)
     sql -e "CREATE USER healthcheck@localhost IDENTIFIED BY '$token'"
-    printf '[client]\nuser=healthcheck\npassword=%s\n' "$token" >/var/lib/mysql/.my-healthcheck.cnf
+    port=$(mariadbd "$@" --verbose --help 2>/dev/null | sed -n 's/^port  *//p')
+    printf '%s\n' '[client]' "port=$port" user=healthcheck "password=$token" >/var/lib/mysql/.my-healthcheck.cnf
 fi
 for script in /docker-entrypoint-initdb.d/*; do
     case $script in

@@ -115,6 +115,65 @@ def test_refused_rotation_halts_and_clients_keep_the_valid_password(shop):
     assert (list_keys(shop, "db"), list_states(shop)) == ([b"old"], [R.DONE] * 2)
 
 
+def release_with(kind, variable, key=b"old", count=1, image="v1", **fields):
+    db = database(kind, secrets=("shop_key",), count=count)
+    db = with_container(db, Env=[f"{variable}_FILE=/run/secrets/shop_key"], **fields)
+    return stack(db, app("web", secrets=("shop_key",), image=image), key=key)
+
+
+MONGO = ("mongodb", "MONGO_INITDB_ROOT_PASSWORD")
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        release_with("mysql", "MYSQL_ROOT_PASSWORD", Command=["own"]),
+        release_with("mariadb", "MARIADB_PASSWORD", Args=["sh", "-c", "mariadbd"]),
+        release_with(*MONGO),
+        release_with("redis", "REDISCLI_AUTH"),
+    ],
+)
+def test_rotation_needs_a_login_even_if_the_recipe_sets_no_password(shop, spec):
+    deploy_slow_database(shop, spec)
+    rotate(shop, b"new")
+
+    refuse_password(shop)
+    shop.wait(60)
+
+    assert (list_keys(shop, "web"), list_states(shop)) == ([b"old"], [R.HALTED] * 2)
+    db, _ = inspect_rotation(shop.view, SECRET, "shop_key", shop.env.store.now_ns()).Services
+    assert (db.IsRefused, db.IsPending) == (True, True)  # a repeated command fails too
+
+
+@pytest.mark.parametrize(
+    ("spec", "reason"),
+    [
+        (release_with("mariadb", "MARIADB_ROOT_PASSWORD_HASH"), "with MARIADB_ROOT_PASSWORD_HASH"),
+        (release_with(*MONGO, Args=["--tlsMode=requireTLS"]), "it has --tls"),
+        (release_with(*MONGO, count=0), "scaled to 0"),
+        (release_with("redis", "REDISCLI_AUTH", Args=["sh", "-c", "a --tls-port 1"]), "--tls-port"),
+        (release_with("postgres", "OWN", Command=["own"]), "POSTGRES_PASSWORD_FILE"),
+    ],
+)
+def test_rotation_that_no_login_can_check_is_refused(shop, spec, reason):
+    shop.deploy(spec)
+
+    with pytest.raises(InvalidSpec, match=reason):
+        rotate(shop, b"new")
+
+
+@pytest.mark.parametrize(
+    ("kind", "key"), [("redis", b"new"), ("sqlite", b"new"), ("postgres", b"a\ncertificate\n")]
+)
+def test_secret_that_is_no_stored_password_rotates_under_any_entrypoint(shop, kind, key):
+    shop.deploy(release_with(kind, "OWN", Command=["own"]))
+
+    rotate(shop, key)
+
+    shop.wait(30)
+    assert list_states(shop) == [R.DONE] * 2
+
+
 def test_refused_password_rolls_its_deploy_back(shop):
     deploy_slow_database(shop, release(b"old"))
     shop.start(release(b"new"))
@@ -158,6 +217,7 @@ def test_password_that_no_server_can_take_is_refused(shop, key):
 @pytest.mark.parametrize(
     ("before", "after", "text"),
     [
+        (release_with(*MONGO), release_with(*MONGO, b"new"), "in the database first"),
         (release(b"old", kind=""), release(b"old"), "by hand"),
         (release(b"old"), release(b"new", Env=["URL=pg://postgres:old@db"]), "to shop_web too"),
         (release(b"old"), release(b"new", client_labels=CANARY), "--skip-canary"),

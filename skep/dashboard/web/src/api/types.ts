@@ -852,6 +852,7 @@ export interface ServiceRotation {
   State: "updating" | "done" | "paused" | "halted" | "rolling back" | "rolled back";
   Message: string;
   IsPending: boolean;
+  IsRefused: boolean;
 }
 
 export interface ServiceSpec {

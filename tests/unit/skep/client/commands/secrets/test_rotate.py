@@ -44,6 +44,17 @@ def test_wait_ends_with_the_result_and_leaves_the_output_as_in_release_0_2(
     assert capsys.readouterr().out == "key has a new version; it goes to web.\n"
 
 
+@pytest.mark.parametrize(("is_current", "exit_code"), [(True, 1), (False, 3)])
+def test_refused_password_is_rolled_back_unless_another_has_followed(is_current, exit_code, capsys):
+    _, refused = status("halted", is_current=is_current)
+    refused["Services"][0]["IsRefused"] = True
+    responses = [ROTATED, status("halted"), (200, refused)]
+    responses += [ROTATED, status("done")] if is_current else []
+
+    assert run_scripted(responses, "secret", "rotate", "key", __file__) == exit_code
+    assert ("rolling key back" in capsys.readouterr().err) == is_current
+
+
 @pytest.mark.parametrize(("is_pending", "exit_code"), [(True, 3), (False, 0)])
 def test_repeated_rotation_waits_only_for_an_unfinished_rotation(
     is_pending: bool, exit_code: int
