@@ -13,6 +13,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.databases.core.container import apply_recipe
+from agent.databases.core.successor import add_release
 from agent.executor.core.connections import (
     count_inbound,
 )
@@ -52,7 +53,7 @@ from skep.api.signals import parse_signal
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_images import ImageGrant
 from skep.api.types.cluster_networks import PortConfig, PublishMode
-from skep.api.types.containers import ContainerCreateRequest, HostConfig
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
 from skep.api.types.tasks import OUT_OF_MEMORY
 from skep.api.writers import WriteConflict
 from skep.process.clock import SystemClock
@@ -174,9 +175,9 @@ class EngineExecutor:
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
         if container.database is not None:
-            images = select_task_images(self._env, container.owner, container.confinement)
-            image = images.store.resolve(request.Image)
-            request = apply_recipe(request, container.database, image.config)
+            request = apply_recipe(request, container.database, self._get_image_config(container))
+        if container.is_successor:
+            request = add_release(request, self._get_image_config(container))
         if container.prefers_init and request.HostConfig and self._may_add_init(container):
             request = replace(request, HostConfig=replace(request.HostConfig, Init=True))
         async with self._start_queues.choose(request.HostConfig or HostConfig()):
@@ -197,11 +198,14 @@ class EngineExecutor:
             log.warning("task.container_warning", container=container.name, warning=warning)
         return response.Id
 
+    def _get_image_config(self, container: TaskContainer) -> ContainerConfig:
+        images = select_task_images(self._env, container.owner, container.confinement)
+        return images.store.resolve(container.request.Image).config
+
     def _may_add_init(self, container: TaskContainer) -> bool:
         """Return whether the node has an init program, and the container runs no other init."""
         env, request = self._env, container.request
-        images = select_task_images(self._env, container.owner, container.confinement)
-        entrypoint = request.Entrypoint or images.store.resolve(request.Image).config.Entrypoint
+        entrypoint = request.Entrypoint or self._get_image_config(container).Entrypoint
         if entrypoint and entrypoint[0].endswith(("init", "tini")):  # e.g. s6 must be PID 1
             return False
         return bool(env.settings.current.init_path or env.files.find_init_binary())

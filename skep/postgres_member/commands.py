@@ -13,7 +13,6 @@ from skep.postgres_member.core.config import MemberConfig, format_name
 from skep.postgres_member.core.formation import SLOTS
 from skep.postgres_member.core.options import Refusal
 from skep.postgres_member.data_directory import DataDirectory
-from skep.postgres_member.files import write_file
 from skep.postgres_member.settings import read_settings, write_access_files
 
 _SWITCHOVER_TIMEOUT_S = 25
@@ -68,8 +67,8 @@ def clone(config: MemberConfig, arguments: Sequence[str]) -> None:
             "--no-manifest",
             "--no-password",
         ]
-        subprocess.run([*command, "-D", data.path, "-d", _add_keepalives(source)], check=True)
-        write_file(data.standby_signal, "")
+        with data.staging() as folder:
+            subprocess.run([*command, "-D", folder, "-d", _add_keepalives(source)], check=True)
     write_access_files(read_settings(config, ("hba_file", "ident_file")))
 
 
@@ -89,9 +88,10 @@ def rewind(config: MemberConfig, arguments: Sequence[str]) -> None:
     if "no rewind required" in trial.stderr:
         return
     data.keep_copy("diverged")
-    with data.rewriting():
+    with data.rewriting(), data.staging() as folder:
+        command[command.index("-D") + 1] = str(folder)
         subprocess.run(command, check=True)
-        write_file(data.standby_signal, "")
+    write_access_files(read_settings(config, ("hba_file", "ident_file")))
 
 
 def _add_keepalives(source: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -15,6 +16,10 @@ from skep.postgres_member.core.options import Refusal
 from skep.postgres_member.files import log, read_file, remove_file, sync, write_file
 
 _HOME = Path("/var/lib/postgresql")
+_NOT_WHOLE = (
+    "this member's data is not a whole database, since a clone or rewind did not finish: "
+    "restore a backup with `skep volume restore --replace`"
+)
 
 
 class DataDirectory:
@@ -24,10 +29,12 @@ class DataDirectory:
         self.path, self._state = Path(path), Path(state_dir)
         self.standby_signal = self.path / "standby.signal"
         self._incomplete = self._state / "incomplete"
+        self._staging = self.path / "skep-incomplete"
 
     def has_data(self) -> bool:
         """Return whether the folder has a whole database."""
-        return (self.path / "PG_VERSION").exists() and not self._incomplete.exists()
+        is_incomplete = self._incomplete.exists() or self._staging.exists()
+        return (self.path / "PG_VERSION").exists() and not is_incomplete
 
     def is_plain(self) -> bool:
         """Return whether the last server ran outside a group, and could write.
@@ -42,6 +49,11 @@ class DataDirectory:
         """Record that the data now belongs to the group."""
         remove_file(self.path / "postmaster.opts")
 
+    def mark(self) -> None:
+        """Ask a later single server to release the data: see agent/databases/core/successor.py."""
+        if not (path := self.path / "skep-member.signal").exists():
+            write_file(path, "")
+
     def check_version(self, major: str, home: Path = _HOME) -> None:
         """Reject data of another major version, also in the folder of another image's layout."""
         folders = [self.path] if self.has_data() else [home, home / "data", *home.glob("*/docker")]
@@ -55,6 +67,11 @@ class DataDirectory:
             if version and folder != self.path:
                 raise Refusal(f"the data is in {folder}, but PGDATA is {self.path}: correct PGDATA")
 
+    def check_whole(self) -> None:
+        """Reject data that cannot become consistent without its primary."""
+        if self._awaits_log():
+            raise Refusal(_NOT_WHOLE)
+
     def recover(self) -> None:
         """Remove the remains of an interrupted rewrite. No server may be running."""
         if self._incomplete.exists() and not self.is_plain():
@@ -62,6 +79,8 @@ class DataDirectory:
             self.clear()
         remove_file(self._incomplete)
         remove_file(self.path / "postmaster.pid")
+        if self._staging.exists():  # a rebuild has emptied the state volume: no other copy is left
+            raise Refusal(_NOT_WHOLE)
         if not self.has_data() and any(self.path.iterdir()):
             raise Refusal(f"{self.path} has files, but no database: set PGDATA to a subfolder")
 
@@ -78,8 +97,28 @@ class DataDirectory:
             raise
         remove_file(self._incomplete)
 
+    @contextmanager
+    def staging(self) -> Iterator[Path]:
+        """Move the content into a subfolder for the block, and bring it back as a standby's.
+
+        So the data volume itself shows an interrupted copy. A marker file would not do, since
+        pg_rewind deletes it, and pg_basebackup needs an empty folder. PG_VERSION leaves first and
+        returns last, because no server starts without it.
+        """
+        version, staged_version = self.path / "PG_VERSION", self._staging / "PG_VERSION"
+        self._staging.mkdir(0o700)
+        _move({version} & {*self.path.iterdir()}, self._staging)
+        _move({*self.path.iterdir()} - {self._staging}, self._staging)
+        yield self._staging
+        write_file(self._staging / self.standby_signal.name, "")
+        _move({*self._staging.iterdir()} - {staged_version}, self.path)
+        _move({staged_version}, self.path)
+        self._staging.rmdir()
+        sync(self.path)
+
     def clear(self) -> None:
         """Delete the content. The folder itself may be a mount point."""
+        remove_file(self.path / "PG_VERSION")  # first, so that no remainder passes for a database
         for entry in self.path.iterdir():
             if entry.is_dir() and not entry.is_symlink():
                 shutil.rmtree(entry)
@@ -111,22 +150,36 @@ class DataDirectory:
         return False
 
     def release(self) -> None:
-        """Let a single server write to the stopped data, without keeping log for the members."""
+        """Let a single server write to the stopped data, without keeping log for the members.
+
+        This serves a server that is started by hand. A task releases the data itself: see `mark`.
+        """
         for slot in SLOTS:
             folder = self.path / "pg_replslot" / format_name(slot)
             if folder.exists():
                 # PostgreSQL itself removes a leftover with this suffix.
                 shutil.rmtree(folder.rename(folder.with_suffix(".tmp")))
-        if self._read_state() == "shut down in recovery":
+        if self._is_stopped_standby() and not self._awaits_log():
             self.adopt()
             remove_file(self.standby_signal)
 
     def restore_signal(self) -> None:
         """Mark a standby's data as such again after `release`."""
-        if self._read_state() == "shut down in recovery" and not self.standby_signal.exists():
+        if self._is_stopped_standby() and not self.standby_signal.exists():
             write_file(self.standby_signal, "")
 
-    def _read_state(self) -> str:
+    def _is_stopped_standby(self) -> bool:
+        return self._read_control().get("Database cluster state") == "shut down in recovery"
+
+    def _awaits_log(self) -> bool:
+        """Return whether a rewind's log is not replayed yet. PostgreSQL checks only a clone's."""
+        if "BACKUP METHOD: pg_rewind" in read_file(self.path / "backup_label"):
+            return True
+        control = self._read_control()
+        is_replaying = bool(control.get("Backup start location", "").strip("0/"))
+        return is_replaying and control["End-of-backup record required"] == "no"
+
+    def _read_control(self) -> dict[str, str]:
         result = subprocess.run(
             ["pg_controldata", self.path],
             env={**os.environ, "LC_ALL": "C"},
@@ -134,4 +187,11 @@ class DataDirectory:
             text=True,
             check=False,
         )
-        return result.stdout.partition("Database cluster state:")[2].partition("\n")[0].strip()
+        return dict(re.findall(r"(.+?): *(.*)", result.stdout))
+
+
+def _move(paths: set[Path], folder: Path) -> None:
+    for path in paths:
+        path.rename(folder / path.name)
+    for changed in {folder, *(path.parent for path in paths)}:
+        sync(changed)

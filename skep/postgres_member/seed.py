@@ -62,6 +62,7 @@ def prepare(data: DataDirectory, verifier: str) -> None:
     """Check the data, and create the members' role. This needs no password of the user."""
     if any(path.is_symlink() for path in (data.path / "pg_wal", *data.path.glob("pg_tblspc/*"))):
         raise Refusal("a member keeps all data in PGDATA: move the log and all tablespaces there")
+    data.check_whole()
     remove_file(data.standby_signal)
     output = _run_alone(
         data, "SELECT unnest(setconfig) FROM pg_db_role_setting; SELECT rolname FROM pg_roles"

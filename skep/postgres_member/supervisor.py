@@ -199,6 +199,7 @@ class MemberSupervisor:
     def _run_patroni(self, etcd_process: subprocess.Popen[bytes]) -> None:
         settings, path = self._monitor.settings, Path(RUN_DIR, "patroni.json")
         if self._data.has_data():
+            self._data.mark()  # clones and rewinds copy the primary's mark
             self._data.restore_signal()
             etcd.write_key("config", make_group_config(settings))
         write_access_files(settings)

@@ -21,6 +21,7 @@ from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
+from skep.api.types.claims import SUCCESSOR_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
@@ -66,6 +67,7 @@ class TaskContainer(Struct, frozen=True):
     prefers_init: bool = False
     stack: str = ""
     database: DeclaredDatabase | None = None
+    is_successor: bool = False
 
 
 def build_task_container(
@@ -113,6 +115,7 @@ def build_task_container(
         tuple(task.Ports),
         stack=stack,
         database=find_database(replace(task.Spec, ContainerSpec=spec), task.ServiceLabels),
+        is_successor=SUCCESSOR_LABEL in task.ServiceLabels,
     )
     if TRIAL_LABEL in task.ServiceLabels:
         return _as_trial(container, host_config)

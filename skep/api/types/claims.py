@@ -38,6 +38,9 @@ HAS_DATA_LABEL: Final = "internal.skep.group-has-data"
 
 HAS_DATA_VARIABLE: Final = "SKEP_GROUP_HAS_DATA"
 
+SUCCESSOR_LABEL: Final = "internal.skep.group-successor"
+"""Marks the task of a single server whose data may have been a member's."""
+
 WARNING_HEADER: Final = "Skep-Warning"
 """The response header for warnings about moving or releasing a claim, as percent-encoded lines."""
 

@@ -49,6 +49,7 @@ from manager.orchestrator.claims.core.first_starts import (
 from manager.orchestrator.claims.core.groups import (
     explain_stale_data,
     get_generation,
+    is_successor,
     list_ending_claims,
     list_free_nodes,
     list_homes,
@@ -91,6 +92,7 @@ from skep.api.types.claims import (
     GENERATION_LABEL,
     HAS_DATA_LABEL,
     KEEPS_ANONYMOUS_LABEL,
+    SUCCESSOR_LABEL,
     format_claim_names,
 )
 from skep.api.types.replication import MemberRole
@@ -172,8 +174,9 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
 
 def _hand_over_data(tx: Transaction, consumer: VolumeConsumer, task: Task) -> dict[str, str]:
     """Record that a task gets its slot's data, and return the task's labels."""
+    labels = {SUCCESSOR_LABEL: ""} if task.one_off is None and is_successor(tx, consumer) else {}
     record_start(tx, task)
-    labels = _build_claim_labels(tx, consumer) | build_guard_labels(tx, task, consumer)
+    labels |= _build_claim_labels(tx, consumer) | build_guard_labels(tx, task, consumer)
     claim = find_slot_claim(tx, task) if has_role_probe(task.service_labels) else None
     if claim is None or tx.schema < FIELDS[Claim]["last_role"]:
         return labels | expect_first_start(tx, consumer, task)

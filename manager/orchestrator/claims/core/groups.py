@@ -10,6 +10,8 @@ A *successor* is a task without a role probe that takes a member's data as a sin
 A successor starts only on the last primary's data. The other members' volumes are stale from then
 on, so their claims become tombstones with a new *generation*. The members of a later group are told
 that number, and must not use the state of an earlier generation.
+
+A killed member cannot release its data, so the successor's node does that (agent/databases).
 """
 
 from __future__ import annotations
@@ -106,6 +108,19 @@ def list_ending_claims(state: State, consumer: VolumeConsumer) -> list[Claim]:
     is_active = group is not None and not is_single_server(group.spec) and wants_tasks(group)
     is_server = inherited.service_name == consumer.name or _runs_server(consumer.spec)
     return list_role_claims(state, inherited.service_name) if is_server and not is_active else []
+
+
+def is_successor(state: State, consumer: VolumeConsumer) -> bool:
+    """Return whether a slot's next task ends a group, or has the data of an ended group.
+
+    Later tasks count too, since the first one may have failed before it ran.
+    """
+    if list_ending_claims(state, consumer):
+        return True
+    if not is_single_server(consumer.spec) or _find_inherited_claim(state, consumer):
+        return False
+    ids = (source_claim_id(consumer.realm, m.source) for m in consumer.mounts if m.is_written)
+    return any(claim and claim.generation for claim in map(state.claims.get, ids))
 
 
 def explain_stale_data(state: State, consumer: VolumeConsumer) -> str:

@@ -56,3 +56,14 @@ def test_copy_that_does_not_fit_has_only_the_log_and_replaces_the_former_copy(da
     assert not data.keep_copy("diverged")
 
     assert os.listdir(tmp_path / "diverged") == ["pg_wal"]
+
+
+def test_staged_data_passes_for_no_database_even_without_the_state_volume(data, tmp_path):
+    rebuilt = DataDirectory(str(data.path), str(tmp_path / "empty"))
+
+    with data.rewriting(), data.staging():
+        assert not (data.path / "PG_VERSION").exists()
+        with pytest.raises(Refusal, match="not a whole database"):
+            rebuilt.recover()
+
+    assert sorted(os.listdir(data.path)) == ["PG_VERSION", "pg_wal", "standby.signal"]
