@@ -43,6 +43,7 @@ from manager.orchestrator.core.spec_versions import (
     next_spec_version,
     with_new_spec,
 )
+from manager.orchestrator.groups.core.scaling import check_end_is_meant
 from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change
@@ -153,6 +154,7 @@ async def update_service(
         new_spec, count_warnings = resolve_replica_count(
             service, resolve_networks(tx, spec), sent, client_copy.spec
         )
+        check_end_is_meant(service.spec, new_spec)
         is_repeat = _only_repeats_rotation(service, new_spec)
         if is_repeat or is_replicas_only_change(service.spec, new_spec):
             updated = replace(_with_update_resumed(service), spec=new_spec)

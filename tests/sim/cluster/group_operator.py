@@ -23,9 +23,13 @@ _NOTICE_S = 20.0
 _TIMEOUT_S = 600
 
 
-def build_single() -> dict:
+def build_single(labels: dict | None = None) -> dict:
     """Return the spec of one server on the volume of the group's first slot."""
-    return build_group(NAME, SINGLE_IMAGE) | {"Labels": {}, "Mode": {"Replicated": {"Replicas": 1}}}
+    labels = {"skep.failover": "false", **(labels or {})}
+    return build_group(NAME, SINGLE_IMAGE) | {
+        "Labels": labels,
+        "Mode": {"Replicated": {"Replicas": 1}},
+    }
 
 
 class GroupOperator:

@@ -282,7 +282,7 @@ async def test_way_back_stops_no_member_unless_the_single_server_can_start(clust
     db = await install(cluster, primary=2)
     spec = build_single()
     with pytest.raises(ApiError, match="still runs as a replication group"):
-        await db.update(spec | {"Labels": {"skep.rollout.strategy": "canary"}})
+        await db.update(build_single({"skep.rollout.strategy": "canary"}))
 
     spec["TaskTemplate"]["ContainerSpec"]["Image"] = MISSING
     await db.update(spec)
@@ -316,7 +316,7 @@ async def test_single_server_does_not_follow_a_group_scaled_to_zero(cluster, pri
     await db.update(build(replicas=0))
     await db.wait(lambda: not db.list_images())
 
-    await db.update(build_single() | {"Labels": {"skep.stateful": "true"}})
+    await db.update(build_single({"skep.stateful": "true"}))
     await asyncio.sleep(20)
     assert db.list_images() == {}
     assert error in await read_errors(cluster)

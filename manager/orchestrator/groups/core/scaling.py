@@ -29,7 +29,10 @@ from manager.orchestrator.groups.core.rule import (
 from manager.orchestrator.groups.core.stops import apply_hold, list_unprepared
 from manager.state.queries.replication import GroupMember, is_group_task, is_replication_group
 from manager.state.queries.task_state import is_active
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.databases import FAILOVER
 from skep.api.labels.table.replication import REPLICATION_SWITCHOVER
+from skep.api.types.services import ServiceSpec
 
 
 def scale_group(draft: ServiceDraft) -> None:
@@ -46,6 +49,20 @@ def scale_group(draft: ServiceDraft) -> None:
         _remove_unused_members(draft, group)
     elif _are_replacements_prepared(draft, group):
         _remove_next_member(draft, group)
+
+
+def check_end_is_meant(old: ServiceSpec, new: ServiceSpec) -> None:
+    """Reject a service update that ends a group only by omission. Errors: InvalidSpec.
+
+    The spec may equal the previous one without being a rollback: Docker's client drops `x-skep`.
+    """
+    is_ending = is_replication_group(old) and not is_replication_group(new)
+    if is_ending and FAILOVER.find(new.Labels) is not False:
+        raise InvalidSpec(
+            f"this update would end the replication group {old.Name}, and so its failover. "
+            "`docker stack deploy` ignores `x-skep`: use `skep stack deploy`. To end the group "
+            f"with this command, give the service the label {FAILOVER}=false"
+        )
 
 
 def is_shrinking(group: Group) -> bool:
