@@ -18,7 +18,7 @@ Empty steps are skipped. If a step fails, the remaining steps are discarded with
 
 Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
 undo the deploy. Only its own crashes (readiness.py, rollouts/core/crashes.py) or a listener on
-loopback (loopback.py) hold or fail it.
+loopback (loopback.py) hold or fail it. A group also needs a primary at the end (primaries.py).
 The functions are pure: transitions.py performs a transition's side effects.
 """
 
@@ -50,7 +50,7 @@ def advance(
     if superseded := _find(services, ServiceState.SUPERSEDED):
         return _enter(revision, DeployState.SUPERSEDED, now_ns, _describe(superseded)), 0
     unready = [service for service in services if service.state is not ServiceState.READY]
-    ready_ids = [service.id for service in services if service.state is ServiceState.READY]
+    ready_ids = [s.id for s in services if s.state is ServiceState.READY or s.was_ready]
     if revision.next_steps and _has_step_ended(revision, unready):
         revision = replace(revision.advance_to_next_step(), ready_ids=ready_ids)
         return _enter(revision, DeployState.DEPLOYING, now_ns, ""), 0

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from manager.orchestrator.core.updater import is_updating
-from manager.orchestrator.core.wanted_slots import is_outdated
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks, is_outdated
+from manager.stacks.core.service_progress import ServiceProgress
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -16,6 +19,7 @@ from manager.state.queries.replication import (
 from skep.api.labels.table.replication import REPLICATION_PRIMARY
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.replication import MemberRole
+from skep.api.types.stacks import ServiceState
 
 
 def explain_missing_primary(view: View | Transaction, service: Service) -> str:
@@ -30,6 +34,22 @@ def explain_missing_primary(view: View | Transaction, service: Service) -> str:
     if MemberRole.STANDBY in roles:
         return "no member is the primary"
     return f"no member answers the probe {REPLICATION_PRIMARY}"
+
+
+def require_primaries(
+    view: View | Transaction, revision: StackRevision, services: list[ServiceProgress]
+) -> list[ServiceProgress]:
+    """Hold back the end of a deploy for each group that has lost its primary since it was ready."""
+
+    def check(progress: ServiceProgress) -> ServiceProgress:
+        service = view.services.get(progress.id)
+        reason = service and explain_missing_primary(view, service)
+        if not service or not reason or not count_wanted_tasks(view, service):
+            return progress
+        return replace(progress, state=ServiceState.STARTING, message=reason, was_ready=True)
+
+    is_ending = not revision.next_steps and all(s.state is ServiceState.READY for s in services)
+    return [*map(check, services)] if is_ending else services
 
 
 def needs_only_primary(view: View | Transaction, revision: StackRevision, service: Service) -> bool:

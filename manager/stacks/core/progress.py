@@ -18,6 +18,7 @@ from manager.stacks.core.first_starts import list_spared_services
 from manager.stacks.core.loopback import find_loopback_fault
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pending_services import iter_pending_services
+from manager.stacks.core.primaries import require_primaries
 from manager.stacks.core.readiness import list_new_crashes
 from manager.stacks.core.restores import AwaitedDump, find_awaited_dump, list_awaited_dumps
 from manager.stacks.core.service_progress import ServiceProgress
@@ -42,7 +43,8 @@ def assess_deploy(
     """Return the progress of each service that a deploy, or its rollback, waits for."""
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
-        return [*services, *_iter_stopping_services(view, revision, now_ns)]
+        services += _iter_stopping_services(view, revision, now_ns)
+        return require_primaries(view, revision, services)
     services = [_check_loopback(view, revision, s, now_ns) for s in services]
     if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
         services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
@@ -50,7 +52,8 @@ def assess_deploy(
     if revision.judges_release and any(active_rollout(view, s.id) for s in services):
         services = [_judge_beside_rollout(view, revision, s, now_ns) for s in services]
     services += iter_pending_services(view, revision, now_ns)
-    return _with_backups(view, revision, services) if revision.backups else services
+    services = _with_backups(view, revision, services) if revision.backups else services
+    return require_primaries(view, revision, services)
 
 
 def _with_backups(

@@ -13,6 +13,7 @@ class ServiceProgress(Struct, frozen=True):
     progress_ns:  when the service last came closer to being ready.
     wake_ns:      when its state may change without any change in the store; 0 for never.
     errors:       the newest errors of its tasks.
+    was_ready:    it only holds back the deploy's end, and its tasks are not assessed again.
     """
 
     id: str
@@ -22,3 +23,4 @@ class ServiceProgress(Struct, frozen=True):
     progress_ns: int = 0
     wake_ns: int = 0
     errors: tuple[str, ...] = ()
+    was_ready: bool = False

@@ -5,12 +5,17 @@ import io
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, StackDefaults, StackSettings
 from skep.client.compose.load import load_stack
+from skep.process.times import SECOND_NS
+from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.replication import get_slot
+from tests.sim.cluster.world import wait_until
 
 DATABASE = "shop_db"
 _FILE = b"""
@@ -194,3 +199,91 @@ async def test_removed_group_leaves_no_standbys_data_to_a_single_server(cluster,
 
     assert await deploy(cluster) is DeployState.DEPLOYED
     assert (list_servers(cluster), list_generations(cluster)) == (members, [0] * 3)
+
+
+def list_successors(cluster):
+    return [container.spec.is_successor for _, container in cluster.list_running(DATABASE)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("members_left", [3, 2, 1, 0])
+@pytest.mark.parametrize("fault", ["kill", "power-cut"])
+@three_nodes
+async def test_way_back_releases_the_data_of_a_killed_first_member(cluster, fault, members_left):
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    await deploy(cluster, **SINGLE)
+    await cluster.update_node(cluster["m1"], Availability="active")
+    await deploy(cluster)
+    members = sorted(cluster.list_running(DATABASE), key=lambda pair: get_slot(pair[1]))
+    machine, first = members[0]
+
+    await start_deploy(cluster, **SINGLE)
+    async with asyncio.timeout(60):
+        while sum(member.is_running for _, member in members) > members_left:  # noqa: ASYNC110 - simulated time
+            await asyncio.sleep(0.01)
+    if fault == "kill":
+        machine.engine.end(first, 137)
+    else:
+        await faults.cut_power(cluster, machine, 5)
+
+    assert await wait_for_result(cluster) is DeployState.DEPLOYED
+    assert list_servers(cluster) == [(machine.name, "shop_rows")]
+    assert list_successors(cluster) == [True]
+
+
+@pytest.mark.slow
+@single_servers
+@three_nodes
+async def test_every_single_server_after_a_group_is_a_successor_and_no_other_task(cluster, single):
+    seen = []
+    for variables in (single, {}, single, single | {"BEHAVIOR": "A=2"}, {}):
+        await deploy(cluster, **variables)
+        seen.append(list_successors(cluster))
+
+    assert seen == [[False], [False] * 3, [True], [True], [False] * 3]
+
+
+@three_nodes
+async def test_update_that_only_omits_the_group_is_refused(cluster):
+    await deploy(cluster, **SINGLE)
+    await deploy(cluster)
+    service = await cluster.request("GET", f"/services/{DATABASE}")
+    target = f"/services/{DATABASE}/update?version={service['Version']['Index']}"
+    spec = service["PreviousSpec"]
+    labels = {"com.docker.stack.namespace": "shop"}
+
+    with pytest.raises(ApiError, match=r"would end.*`skep stack deploy`.*skep\.failover=false"):
+        await cluster.request("POST", target, spec | {"Labels": labels})
+    await cluster.request("POST", target, spec | {"Labels": labels | {"skep.failover": "false"}})
+
+    assert await wait_until(lambda: list_successors(cluster) == [True], 120)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_failover", [True, False])
+@three_nodes
+async def test_deploy_ends_only_while_its_group_has_a_primary(cluster, has_failover):
+    group = cluster.world.groups[DATABASE]
+    request = build_request({})
+    web = request["Spec"].Services[1]
+    request["Spec"].Services[1] = replace(web, UpdateConfig=UpdateConfig(Monitor=40 * SECOND_NS))
+    await cluster.request("POST", "/stacks/shop/deploy", request | {"Deadline": 90 * SECOND_NS})
+    assert await wait_until(lambda: cluster.list_running("shop_web"), 120)
+    [(web_machine, _)] = cluster.list_running("shop_web")
+    lost, member = next(
+        pair
+        for pair in cluster.list_running(DATABASE)
+        if pair[0] not in (web_machine, cluster["m1"])
+    )
+    await make_primary(cluster, get_slot(member))
+    await asyncio.sleep(10)
+
+    group.lagging_slots = {1, 2, 3}
+    lost.power_off()
+    await asyncio.sleep(60)
+    assert (await cluster.request("GET", "/stacks/shop"))["Revision"]["State"] == "deploying"
+    if has_failover:
+        group.lagging_slots.clear()
+
+    expected = DeployState.DEPLOYED if has_failover else DeployState.ROLLED_BACK
+    assert await wait_for_result(cluster) is expected

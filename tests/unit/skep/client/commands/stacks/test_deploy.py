@@ -1,4 +1,4 @@
-"""`skep stack deploy` warns of certificates whose orders have failed."""
+"""`skep stack deploy` warns of failed certificate orders, and refuses unsupported failover."""
 
 from __future__ import annotations
 
@@ -53,3 +53,33 @@ def test_deploy_succeeds_although_its_certificates_cannot_be_checked(
 ) -> None:
     assert main(DEPLOY) == 0
     assert "cannot check the stack's certificates" in capsys.readouterr().err
+
+
+FAILOVER_FILE = """
+services:
+  db:
+    image: postgres:17
+    volumes: ["rows:/var/lib/postgresql/data"]
+    x-skep: {database: postgres, failover: true}
+volumes:
+  rows:
+"""
+
+
+@pytest.mark.parametrize("command", ["deploy", "plan"])
+@pytest.mark.parametrize(
+    ("release", "defaults", "message"),
+    [
+        ("0.4.0", "0.4.0", "failover needs Skep 0.5.0, and the server runs 0.4.0"),
+        ("0.5.0", "0.3.0", "first deploy with `--defaults 0.5.0` and without failover"),
+    ],
+)
+def test_failover_is_refused_on_an_old_manager_or_with_old_defaults(
+    daemon, capsys, command, release, defaults, message
+):
+    Path("compose.yaml").write_text(FAILOVER_FILE)
+    daemon.responses["/version"] = {"Components": [{"Name": "Skep", "Version": release}]}
+    daemon.responses["/stacks/shop/settings"] = {"Defaults": defaults}
+
+    assert main(["stack", command, "shop"]) == 1
+    assert message in capsys.readouterr().err
