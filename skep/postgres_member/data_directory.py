@@ -16,10 +16,6 @@ from skep.postgres_member.core.options import Refusal
 from skep.postgres_member.files import log, read_file, remove_file, sync, write_file
 
 _HOME = Path("/var/lib/postgresql")
-_NOT_WHOLE = (
-    "this member's data is not a whole database, since a clone or rewind did not finish: "
-    "restore a backup with `skep volume restore --replace`"
-)
 
 
 class DataDirectory:
@@ -67,10 +63,9 @@ class DataDirectory:
             if version and folder != self.path:
                 raise Refusal(f"the data is in {folder}, but PGDATA is {self.path}: correct PGDATA")
 
-    def check_whole(self) -> None:
-        """Reject data that cannot become consistent without its primary."""
-        if self._awaits_log():
-            raise Refusal(_NOT_WHOLE)
+    def is_in_recovery(self) -> bool:
+        """Return whether the data is consistent only after the replay of some log."""
+        return bool(self._read_control().get("Minimum recovery ending location", "").strip("0/"))
 
     def recover(self) -> None:
         """Remove the remains of an interrupted rewrite. No server may be running."""
@@ -80,7 +75,10 @@ class DataDirectory:
         remove_file(self._incomplete)
         remove_file(self.path / "postmaster.pid")
         if self._staging.exists():  # a rebuild has emptied the state volume: no other copy is left
-            raise Refusal(_NOT_WHOLE)
+            raise Refusal(
+                "this member's data is not a whole database, since a clone or rewind did not "
+                "finish: restore a backup with `skep volume restore --replace`"
+            )
         if not self.has_data() and any(self.path.iterdir()):
             raise Refusal(f"{self.path} has files, but no database: set PGDATA to a subfolder")
 
@@ -159,7 +157,7 @@ class DataDirectory:
             if folder.exists():
                 # PostgreSQL itself removes a leftover with this suffix.
                 shutil.rmtree(folder.rename(folder.with_suffix(".tmp")))
-        if self._is_stopped_standby() and not self._awaits_log():
+        if self._is_stopped_standby():
             self.adopt()
             remove_file(self.standby_signal)
 
@@ -170,14 +168,6 @@ class DataDirectory:
 
     def _is_stopped_standby(self) -> bool:
         return self._read_control().get("Database cluster state") == "shut down in recovery"
-
-    def _awaits_log(self) -> bool:
-        """Return whether a rewind's log is not replayed yet. PostgreSQL checks only a clone's."""
-        if "BACKUP METHOD: pg_rewind" in read_file(self.path / "backup_label"):
-            return True
-        control = self._read_control()
-        is_replaying = bool(control.get("Backup start location", "").strip("0/"))
-        return is_replaying and control["End-of-backup record required"] == "no"
 
     def _read_control(self) -> dict[str, str]:
         result = subprocess.run(

@@ -62,7 +62,8 @@ def prepare(data: DataDirectory, verifier: str) -> None:
     """Check the data, and create the members' role. This needs no password of the user."""
     if any(path.is_symlink() for path in (data.path / "pg_wal", *data.path.glob("pg_tblspc/*"))):
         raise Refusal("a member keeps all data in PGDATA: move the log and all tablespaces there")
-    data.check_whole()
+    if data.is_in_recovery():
+        _finish_recovery(data)
     remove_file(data.standby_signal)
     output = _run_alone(
         data, "SELECT unnest(setconfig) FROM pg_db_role_setting; SELECT rolname FROM pg_roles"
@@ -88,18 +89,37 @@ def prepare(data: DataDirectory, verifier: str) -> None:
             ) from error
 
 
+def _finish_recovery(data: DataDirectory) -> None:
+    """Replay a standby's log as an archive recovery, which fails if the log ends too early.
+
+    A crash recovery would open the data of a rewind that still needs its primary's log.
+    """
+    write_file(data.path / "recovery.signal", "")
+    remove_file(data.standby_signal)
+    options = ["--restore_command=false", "--hot_standby=off"]
+    options += [f"--recovery_target{kind}=" for kind in ("", "_lsn", "_name", "_time", "_xid")]
+    try:
+        _run_alone(data, "", *options, "--recovery_target_timeline=current")
+    except Refusal as error:
+        raise Refusal(
+            f"{error}\nIf its log ends early, this member's data is not a whole database: restore "
+            "a backup with `skep volume restore --replace`"
+        ) from error
+
+
 def _has_become_server(pid: int, data: DataDirectory) -> bool:
     """Return whether the entrypoint has replaced itself by the final server, and that is ready."""
     words = read_file(data.path / "postmaster.pid").split()
     return bool(words) and (words[0], words[-1]) == (str(pid), "ready")
 
 
-def _run_alone(data: DataDirectory, statements: str) -> str:
+def _run_alone(data: DataDirectory, statements: str, *extra_options: str) -> str:
     options = [
         f"--config-file={BASE_CONF}",
         "--exit_on_error=on",
         "--synchronous_commit=local",
         "--default_transaction_read_only=off",
+        *extra_options,
     ]
     command = ["postgres", "--single", "-D", str(data.path), *options, "postgres"]
     result = subprocess.run(

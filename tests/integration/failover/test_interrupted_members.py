@@ -53,8 +53,6 @@ _REWIND_WITHOUT_LAST_LOG = """
 sql -p 5433 -c 'SELECT pg_switch_wal()' -c "INSERT INTO notes VALUES ('third')" >&2
 rewind
 rm $PGDATA/pg_wal/$(sql -p 5433 -c 'SELECT pg_walfile_name(pg_current_wal_lsn())')
-ctl start -o --hot_standby=off; ctl stop -m immediate
-test ! -e $PGDATA/backup_label
 """
 _DEMOTE_AND_KILL = """
 clone; ctl start; ctl promote
@@ -110,8 +108,8 @@ def test_successor_that_the_user_later_makes_a_standby_stays_one(run):
     [
         "kill_member_after pg_basebackup; clone || true",
         "diverge; kill_member_after pg_rewind; rewind || true",
-        "diverge; rewind",
         f"diverge; {_REWIND_WITHOUT_LAST_LOG}",
+        f"diverge; {_REWIND_WITHOUT_LAST_LOG} ctl start -o --hot_standby=off; ctl stop",
     ],
     ids=["clone", "rewind", "before-replay", "replay"],
 )
@@ -125,7 +123,7 @@ def test_no_group_and_no_successor_starts_from_an_unfinished_copy(run, script):
 def test_group_forms_from_a_rewound_member_that_has_caught_up(run):
     output = run(
         "diverge; rewind; ctl start -o --primary_conninfo=port=5433",
-        "sql -c 'TABLE notes'; ctl stop -m immediate; rebuild",
+        "ctl stop -m immediate; rebuild; ctl start; sql -c 'TABLE notes'",
     )
 
-    assert output.split() == ["first", "second", "seeded"]
+    assert output.split() == ["seeded", "first", "second"]
