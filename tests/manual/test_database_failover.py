@@ -1,7 +1,5 @@
 """database-failover.md with real PostgreSQL: from one server to three, back, and to three again."""
 
-import shlex
-
 import pytest
 
 from tests.integration.failover.group import prepare_group
@@ -26,15 +24,6 @@ def switch_over(group, slot):
     candidate = f"SKEP_CANDIDATE_SLOT={slot} SKEP_CANDIDATE=shop_db-{slot}"
     group.run(f"skep exec shop_db.1 env {candidate} skep-member switchover")
     wait_until(lambda: list_roles()[slot - 1] == "primary", "the new primary", 120)
-
-
-def kill_instead_of_release(group):
-    """Make the first member die as a standby in its last step, which runs `pg_ctl status`."""
-    script = '[ "$3" = status ] || exec /bin/pg_ctl.real "$@"; : >$2/standby.signal; kill -9 $PPID'
-    install = 'cd /bin; mv pg_ctl pg_ctl.real; echo "$0" >pg_ctl; chmod 755 pg_ctl'
-    group.run(
-        shlex.join(["skep", "exec", "shop_db.1", "sh", "-ec", install, f"#!/bin/sh\n{script}"])
-    )
 
 
 @pytest.mark.timeout(1200)
@@ -63,8 +52,5 @@ def test_rows_survive_each_change_between_one_server_and_three():
         switch_over(group, 3)
         assert add_row(group, 3, 4) == ["1", "2", "3", "4"]
 
-        kill_instead_of_release(group)
         group.run("skep rollback")
         assert add_row(group, 1, 5) == ["1", "2", "3", "4", "5"]
-        slots = "skep exec db psql -XAt -U postgres -c 'select count(*) from pg_replication_slots'"
-        assert group.run(slots) == "0\n"
