@@ -29,6 +29,7 @@ from agent.tasks.start_queues import StartQueues
 from engine.access.tasks import create_admission, select_task_images
 from engine.containers.api_socket import remount_limited_socket
 from engine.containers.core.health import HealthStatus, build_probe
+from engine.containers.core.merge import merge
 from engine.containers.create import create
 from engine.containers.env import ContainersEnv
 from engine.containers.exclusive_mounts import find_write_conflict
@@ -177,7 +178,7 @@ class EngineExecutor:
         if container.database is not None:
             request = apply_recipe(request, container.database, self._get_image_config(container))
         if container.is_successor:
-            request = add_release(request, self._get_image_config(container))
+            request = add_release(request, merge(request, self._get_image_config(container)))
         if container.prefers_init and request.HostConfig and self._may_add_init(container):
             request = replace(request, HostConfig=replace(request.HostConfig, Init=True))
         async with self._start_queues.choose(request.HostConfig or HostConfig()):

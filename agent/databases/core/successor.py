@@ -10,7 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from engine.containers.core.merge import merge
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest
 
 # The counterpart is skep/postgres_member/data_directory.py. The member's mark is removed last, so
@@ -33,9 +32,11 @@ exec "$@"
 """
 
 
-def add_release(request: ContainerCreateRequest, image: ContainerConfig) -> ContainerCreateRequest:
-    """Put the release before a successor's entrypoint, if the container has PostgreSQL's PGDATA."""
-    config = merge(request, image)
+def add_release(request: ContainerCreateRequest, config: ContainerConfig) -> ContainerCreateRequest:
+    """Put the release before a successor's entrypoint, if the container has PostgreSQL's PGDATA.
+
+    config:  the request, merged with its image's configuration.
+    """
     if not any(entry.startswith("PGDATA=") for entry in config.Env or ()):
         return request
     entrypoint = ["sh", "-c", _RELEASE, "sh", *(config.Entrypoint or ())]

@@ -67,8 +67,8 @@ member "data.mark()"
 
 @pytest.fixture(scope="module")
 def run():
-    request = ContainerCreateRequest(Env=["PGDATA=/tmp/own"], Cmd=["pg_ctl", "start"])
-    request = add_release(request, ContainerConfig())
+    config = ContainerConfig(Env=["PGDATA=/tmp/own"], Cmd=["pg_ctl", "start"])
+    request = add_release(ContainerCreateRequest(), config)
     successor = f"successor() {{ {shlex.join([*request.Entrypoint, *request.Cmd])}; }}"
     flags = ["--rm", "--init", "--network=none", "--user=postgres"]
     flags += ["--tmpfs=/tmp:exec,mode=1777", "--tmpfs=/var/lib/skep-member:mode=1777"]

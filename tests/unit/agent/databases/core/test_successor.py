@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from agent.databases.core.successor import add_release
+from engine.containers.core.merge import merge
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest
 
 
@@ -20,8 +21,9 @@ from skep.api.types.containers import ContainerConfig, ContainerCreateRequest
 def test_command_runs_after_the_release(own, output, tmp_path, monkeypatch):
     monkeypatch.setenv("PGDATA", str(tmp_path))
     image = ContainerConfig(Entrypoint=["echo", "image"], Cmd=["default"], Env=["PGDATA=/data"])
+    request = ContainerCreateRequest(**own)
 
-    request = add_release(ContainerCreateRequest(**own), image)
+    request = add_release(request, merge(request, image))
 
     assert subprocess.check_output([*request.Entrypoint, *(request.Cmd or ())], text=True) == output
 
