@@ -6,7 +6,7 @@ import base64
 import hashlib
 import hmac
 from collections.abc import Iterable
-from datetime import UTC, datetime
+from datetime import datetime, timezone
 
 _SCRAM_ITERATIONS = 4096
 
@@ -43,8 +43,8 @@ def derive_certificate(secret: bytes, hosts: Iterable[str]) -> tuple[str, str]:
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "skep-member")])
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), serial_number=1)
-        .not_valid_before(datetime(1970, 1, 2, tzinfo=UTC))
-        .not_valid_after(datetime(9999, 1, 1, tzinfo=UTC))
+        .not_valid_before(datetime(1970, 1, 2, tzinfo=timezone.utc))
+        .not_valid_after(datetime(9999, 1, 1, tzinfo=timezone.utc))
         .add_extension(x509.SubjectAlternativeName(map(x509.DNSName, hosts)), critical=False)
         .sign(key, None)
     )
