@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from manager.state.queries.mounts import list_mounts
 from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import is_within
 from skep.api.labels.row import Labels
 from skep.api.labels.table.backups import (
@@ -16,7 +17,8 @@ from skep.api.labels.table.backups import (
     BACKUP_QUERY,
     BACKUP_STOP,
 )
-from skep.api.labels.table.databases import DATABASE, DATABASE_PATH
+from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, MEMBER_COUNT, MEMBER_PROGRAM
+from skep.api.labels.table.replication import REPLICATION_PRIMARY
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.labels.value_types import MAX_COMMAND_LENGTH
 from skep.api.labels.volume_use import get_volume_use
@@ -43,6 +45,18 @@ def check_database(spec: ServiceSpec) -> None:
             raise DATABASE_PATH.error("name the database's file, inside a mounted folder")
     if len(database.build_dump()) > MAX_COMMAND_LENGTH:
         raise DATABASE.error("the database's volume has too many mounts inside it")
+
+
+def check_members(spec: ServiceSpec) -> None:
+    """Reject a replica count with which PostgreSQL's members cannot serve. Errors: InvalidSpec."""
+    container, replicated = spec.TaskTemplate.ContainerSpec, spec.Mode.Replicated
+    if container is None or replicated is None or container.Command != [MEMBER_PROGRAM]:
+        return
+    if replicated.Replicas not in (0, MEMBER_COUNT) and REPLICATION_PRIMARY.is_set(spec.Labels):
+        raise InvalidSpec(
+            f"{spec.Name} fails over, so it needs {MEMBER_COUNT} replicas, or 0 to stop it. "
+            "For one server, remove `failover` from its file, and use `skep deploy`"
+        )
 
 
 def map_recipe_labels(spec: ServiceSpec, image_volumes: Collection[str]) -> dict[str, Labels]:

@@ -15,7 +15,7 @@ from manager.rollouts.core.policy import parse_rollout_policy, validate_labels
 from manager.secrets.core.reload_admission import check_reloadable
 from manager.secrets.core.variables import check_variable_labels
 from manager.services.core.backup_admission import check_backup_labels
-from manager.services.core.databases import check_database
+from manager.services.core.databases import check_database, check_members
 from manager.services.core.standby_admission import check_standby_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
@@ -51,6 +51,7 @@ _SPEC_CHECKS: Sequence[_SpecCheck] = (
     check_stateful_service,
     check_reloadable,
     check_database,
+    check_members,
 )
 
 

@@ -10,6 +10,9 @@ from skep.api.labels.value_types import BOOLEAN, ValueType, choice, match
 from skep.api.mount_targets import clean_target
 
 DATABASES: Final = Topic("declared databases", "reference/backup-recipes.md", "skep.database.")
+MEMBER_COUNT: Final = 3
+MEMBER_PROGRAM: Final = "skep-member"
+"""The entrypoint of a service that `skep.failover` has expanded."""
 
 
 class DatabaseKind(StrEnum):

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from skep.api.labels.table.databases import FAILOVER
+from skep.api.labels.table.databases import FAILOVER, MEMBER_COUNT, MEMBER_PROGRAM
 from skep.api.labels.table.replication import (
     REPLICATION_LAG,
     REPLICATION_PRIMARY,
@@ -23,7 +23,6 @@ from skep.api.types.stack_builds import MAIN_CONTEXT, BuildSettings
 from skep.client.compose.core.build_schema import SERVICE_SCHEME
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild, derive_repository
 from skep.client.compose.core.failover_conflicts import (
-    MEMBER_COUNT,
     find_data_mount,
     get_labels,
     get_secret_key,
@@ -34,7 +33,6 @@ from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.values import Section
 from skep.process.times import DAY_NS, MINUTE_NS, SECOND_NS
 
-_PROGRAM: Final = "skep-member"
 _STATE_PATH: Final = "/var/lib/skep-member"
 _BASE_CONTEXT: Final = "database"
 # The first member keeps the single server's volume.
@@ -44,10 +42,10 @@ _LABELS: Final = {
     REPLICATION_PRIMARY.name: "http://localhost:8009/primary",
     REPLICATION_SYNCED.name: "http://localhost:8009/synced",
     REPLICATION_LAG.name: "http://localhost:8009/lag",
-    REPLICATION_SWITCHOVER.name: f"{_PROGRAM} switchover",
+    REPLICATION_SWITCHOVER.name: f"{MEMBER_PROGRAM} switchover",
 }
 _HEALTH_CHECK: Final[Mapping[str, Any]] = {
-    "test": ["CMD", _PROGRAM, "health"],
+    "test": ["CMD", MEMBER_PROGRAM, "health"],
     "interval": 10 * SECOND_NS,
     "timeout": 30 * SECOND_NS,
     "start_period": DAY_NS,  # a member may wait for the others, or clone a large database
@@ -146,7 +144,7 @@ def _build_member(key: str, service: Section, image: str) -> Section:
     state = Section(location, type="volume", source=get_state_key(key), target=_STATE_PATH)
     member.update(
         image=image,
-        entrypoint=[_PROGRAM],
+        entrypoint=[MEMBER_PROGRAM],
         healthcheck=Section(location, **_HEALTH_CHECK),
         secrets=[*service.get("secrets", ()), Section(location, source=secret)],
         volumes=[*service["volumes"], state],

@@ -7,7 +7,13 @@ from pathlib import PurePosixPath
 from typing import Any, Final
 
 from skep.api.labels.table.autoscale import AUTOSCALING
-from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, FAILOVER, DatabaseKind
+from skep.api.labels.table.databases import (
+    DATABASE,
+    DATABASE_PATH,
+    FAILOVER,
+    MEMBER_COUNT,
+    DatabaseKind,
+)
 from skep.api.labels.table.replication import REPLICATION
 from skep.api.labels.table.services import SAME_NODE, STATEFUL, VOLUME_USE
 from skep.api.mount_targets import is_system_path
@@ -21,7 +27,6 @@ from skep.postgres_member.core.options import Refusal, check_settings, parse_opt
 
 _Error = tuple[Location, str]
 
-MEMBER_COUNT: Final = 3
 
 _DEFAULT_TARGETS: Final = ("/var/lib/postgresql/data", "/var/lib/postgresql/*/docker")
 _THREE_MEMBERS: Final = "it runs three members, one on each of three nodes"
