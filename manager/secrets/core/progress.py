@@ -136,6 +136,8 @@ def _compute_state(
     elif any(map(lacks_password, tasks)) or describe_awaited_password(view, service):
         # A replication group needs a switchover first. The database's own state shows a failure.
         is_stuck = idle_ns > NO_PROGRESS_TIMEOUT_NS
+    elif (wait := find_wait_to_stop(service)) and stall_reason == wait.reason:
+        is_stuck = idle_ns > NO_PROGRESS_TIMEOUT_NS  # a member with much data starts slowly
     reason = stall_reason or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
     awaited = (task for task in tasks if not _is_ready(service, task, other_ids, now_ns))

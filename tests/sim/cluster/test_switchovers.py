@@ -64,14 +64,20 @@ async def test_update_and_rollback_take_standbys_first_whatever_the_parallelism(
 
 @pytest.mark.slow
 @on_workers
-async def test_secret_rotation_goes_by_role(cluster):
+async def test_secret_rotation_goes_by_role_and_waits_for_a_slow_member(cluster):
     secret = await cluster.request("POST", "/secrets/create", {"Name": "key", "Data": b"1"})
     spec, file = build(), {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o400}
     reference = {"SecretID": secret["ID"], "SecretName": "key", "File": file}
     spec["TaskTemplate"]["ContainerSpec"]["Secrets"] = [reference]
     db = await install(cluster, spec, primary=2)
 
-    await cluster.request("POST", "/secrets/key/rotate", {"Data": b"2"})
+    version = await cluster.request("POST", "/secrets/key/rotate", {"Data": b"2"})
+    await db.wait(lambda: db.stops == [1])
+    db.group.lagging_slots = {1}
+    await asyncio.sleep(180)
+    status = await cluster.request("GET", f"/secrets/{version['ID']}/rotation")
+    assert [service["State"] for service in status["Services"]] == ["updating"]
+    db.group.lagging_slots.clear()
     await db.wait(lambda: len(db.stops) == 3 and db.is_whole())
 
     assert db.stops == [1, 3, 2]

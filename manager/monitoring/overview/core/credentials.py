@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject, suggest_ps_command
 from manager.state.core.query import View
@@ -23,6 +24,8 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     }
     errors_by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
     errors = [*errors_by_task.values()]
+    if is_updating(service) and not is_update_paused(service):
+        errors = [error for error in errors if not _is_password_pending(error)]
     if expired := [e for e in errors if TaskReason.CREDENTIALS_EXPIRED in parse_task_error(e)]:
         level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
     elif errors:
@@ -33,3 +36,9 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     name = service.spec.Name
     command = suggest_ps_command(service.spec)
     return [FindingSubject("service", name).report(level, "credentials", message, command)]
+
+
+def _is_password_pending(error: str) -> bool:
+    """Return whether a database only awaits its password, as a standby does until a switchover."""
+    reasons = parse_task_error(error)
+    return TaskReason.PASSWORD_NOT_SET in reasons and TaskReason.PASSWORD_REFUSED not in reasons

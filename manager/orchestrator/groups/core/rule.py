@@ -38,7 +38,7 @@ SETTLE_NS: Final = 3 * SECOND_NS
 """How long the reports must have stood. After a change of roles, or a node's return, some of
 them describe the time before."""
 STUCK_NS: Final = MINUTE_NS
-"""After this time, a failover or a member's start no longer explains a wait."""
+"""After this time, a wait is longer than a usual failover or start."""
 
 
 class Hold(Struct, frozen=True):
@@ -172,5 +172,5 @@ def _hold_since(group: Group, reason: str, since_ns: int) -> Hold:
     if group.now_ns < since_ns + STUCK_NS:
         return Hold(MemberWait(reason), since_ns + STUCK_NS)
     name = group.service.spec.Name
-    remedy = f"see `docker service logs {name}`, and repair the group with an update or a rollback"
+    remedy = f"if `docker service logs {name}` shows an error, update or roll back the service"
     return hold_for_user(f"{reason}: {remedy}")

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from manager.monitoring.overview.core.credentials import check_credentials
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import inspect_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
@@ -15,7 +16,7 @@ from skep.api.types.containers import VolumeOptions
 from skep.api.types.contents import RotationState as R
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState as S
-from skep.api.types.tasks import PASSWORD_REFUSED, TaskState
+from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED, TaskState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
@@ -346,3 +347,17 @@ def test_declaration_outside_a_deploy_makes_the_present_node_the_home(shop):
         "rows": "w2",
         "files": "w2",
     }
+
+
+@pytest.mark.parametrize(("error", "count"), [(PASSWORD_PENDING, 0), (PASSWORD_REFUSED, 1)])
+def test_only_a_refused_password_is_a_finding_during_the_update(shop, error, count):
+    spec = release(b"old")
+    spec.Services[0] = replace(spec.Services[0], UpdateConfig=UpdateConfig(Monitor=30 * 10**9))
+    shop.deploy(spec)
+    rotate(shop, b"new")
+    shop.wait(10)
+    [task] = live_tasks(shop.view, shop.get("db"))
+    status = replace(task.status, Err=error)
+    shop.call(shop.env.store.update(lambda tx: tx.tasks.update(replace(task, status=status))))
+
+    assert len(check_credentials(shop.view, shop.get("db"))) == count
