@@ -120,6 +120,8 @@ class RecentChanges:
             for change in (self._list_in_stack(stack, get_owner(service)) if stack else ())
             if change.service.id != service.id and change.kind is not _CREATION
         ]
+        if self._waits_for_data(service):  # its node may have left, and so have no events
+            others = [change for change in others if change.kind is _NODE]
         changes = [change for change in (*own, *others) if not (is_local and change.kind is _NODE)]
         changes += [
             _Change(_STOP, operation.stopped_ns, f"the stop for the {operation.title}", service)
@@ -138,6 +140,13 @@ class RecentChanges:
         when = _describe_age(best, started_ns)
         text = sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
         return Explanation(text, best.node_id if _precedes(best, started_ns) else "")
+
+    def _waits_for_data(self, service: Service) -> bool:
+        tasks = self._view.tasks
+        return tasks.count(service=service.id) <= _MAX_TASKS and any(
+            task.desired_state <= TaskState.RUNNING and TaskReason.WAITS_FOR_DATA in task.reasons
+            for task in tasks.by(service=service.id)
+        )
 
     def _drop_later_releases(
         self, changes: list[_Change], service: Service, task: Task

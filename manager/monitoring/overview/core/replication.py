@@ -23,6 +23,7 @@ from manager.state.queries.targets import is_target
 from manager.state.queries.volume_operations import list_claim_operations
 from skep.api.labels.table.replication import REPLICATION_LAG, REPLICATION_SYNCED
 from skep.api.progress import human_size
+from skep.api.types.nodes import NodeAvailability
 from skep.api.types.overview import Finding, GroupMemberStatus, GroupStatus, MemberState
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.replication import MemberRole
@@ -154,6 +155,9 @@ def _check_member(
         elif status.LagBytes is None and not member.is_primary and _owes_lag(group, member):
             message = f"the lag of {name} is unknown, since its probe gives no number"
             yield subject.report_unknown(Level.WARNING, "replication-lag", message, logs)
+    elif status.State is MemberState.MISSING and _is_drained(view, member):
+        message, command = f"{name} is stopped for a drain", f"skep node activate {status.Node}"
+        yield subject.report(Level.WARNING, "member-missing", message, command)
     elif is_new or any(operation.stopped_ns for operation in _list_operations(view, member)):
         yield subject.report(Level.PROGRESS, "member-syncing", f"{name} is not synced yet", logs)
     elif status.State is MemberState.MISSING:
@@ -166,6 +170,13 @@ def _check_member(
         remedy = f"skep node recover --member {status.Name}"
         message = f"{name} is not synced; if it cannot catch up, use `{remedy}`"
         yield subject.report(Level.WARNING, "member-not-synced", message, logs)
+
+
+def _is_drained(view: View, member: GroupMember) -> bool:
+    """Return whether a member waits for its drained node, and does not move."""
+    node = view.nodes.get(_get_home_id(view, member))
+    is_drained = node is not None and node.spec.Availability == NodeAvailability.DRAIN
+    return is_drained and not _list_operations(view, member)
 
 
 def _owes_lag(group: Group, member: GroupMember) -> bool:

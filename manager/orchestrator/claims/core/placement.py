@@ -214,10 +214,10 @@ def suggest_remedy(state: State, node: Node, claims: Sequence[Claim]) -> str:
         )
     elif is_up(node):
         second = f"use `skep volume move {volumes[0]} NODE`"
-    else:
-        # Without a recorded backup, a move may still have left a copy on another node.
-        action = "restore its backups" if _has_backup(state, claims) else "look for a copy"
-        second = f"{action} with `skep node recover {node.display_name}`"
+    elif _has_backup(state, claims):
+        second = f"restore its backups with `skep node recover {node.display_name}`"
+    else:  # another node may have a standby copy, or one that a move has left
+        second = f"look for a copy with `skep node recover {node.display_name} --dry-run`"
     return f"{first}; or {second}; or use `skep volume release {names}` to start on an empty volume"
 
 

@@ -289,7 +289,7 @@ def test_waiting_task_promises_no_backup_if_none_was_made(world) -> None:
 
     advice = explain_pending(world.view, task, "")
 
-    assert f"or look for a copy with `skep node recover host-{home}`" in advice
+    assert f"or look for a copy with `skep node recover host-{home} --dry-run`" in advice
 
 
 def keep_copy(world, node_id, name, age_h=0, kind="moved", owner="shop"):

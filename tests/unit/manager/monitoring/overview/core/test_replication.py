@@ -5,6 +5,7 @@ from __future__ import annotations
 from manager.monitoring.metrics import build_replication_gauges
 from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.overview import build_overview
+from manager.monitoring.overview.core.recent_changes import RecentChanges
 from manager.monitoring.overview.core.replication import check_replication, list_group_statuses
 from manager.state.queries.replication import list_members
 from skep.api.types.replication import MemberRole
@@ -13,6 +14,8 @@ from tests.unit.manager.data.groups import (
     group,
     groups_fixture,  # noqa: F401 - a fixture
 )
+from tests.unit.manager.orchestrator.claims.test_core_same_node import set_availability
+from tests.unit.manager.orchestrator.claims.world import app
 from tests.unit.manager.stacks.harness import stack
 
 
@@ -54,6 +57,28 @@ def test_lost_member_names_its_recovery(groups):
 
     assert (finding.Reason, finding.NodeID) == ("member-missing", lost)
     assert finding.Command == f"skep node recover host-{lost} --dry-run"
+
+
+def test_update_of_another_service_does_not_explain_a_waiting_member(groups):
+    groups.deploy(stack(group(), app("web")))
+    groups.wait(60)
+    groups.deploy(stack(group(), app("web", image="v2")))
+    groups.lose(lost := groups.home(2))
+    groups.call(groups.env.store.update(lambda tx: tx.nodes.remove(lost)))
+    groups.wait(30)
+
+    cause = RecentChanges(groups.view).explain(groups.get("db"), groups.env.store.now_ns())
+
+    assert cause.text == ""
+
+
+def test_drained_member_names_its_activation(groups):
+    set_availability(groups, home := groups.home(2), "drain")
+    groups.wait(15)
+
+    [finding] = check_replication(groups.view, {}, groups.env.store.now_ns())
+
+    assert finding.Command == f"skep node activate host-{home}"
 
 
 def test_large_or_unknown_lag_is_reported(groups):
