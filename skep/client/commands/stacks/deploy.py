@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from skep.api.behavior_changes.v0_4 import STACK_BUILDS, VOLUME_HOMES
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument, SkepError
+from skep.api.labels.registry import find_label
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.gateway import GatewayStatus
@@ -168,6 +169,7 @@ def _build_request(
     settings = get_settings(loaded.spec.Name)
     if loaded.has_failover:
         _require_failover_support(api, settings.Defaults)
+    _require_label_support(api, loaded.spec)
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
@@ -207,6 +209,19 @@ def _require_failover_support(api: ApiClient, defaults: StackDefaults) -> None:
             f"failover needs a home for the database's volume, which the stack's defaults "
             f"{defaults} do not give: first deploy with `--defaults 0.5.0` and without failover"
         )
+
+
+def _require_label_support(api: ApiClient, stack: StackSpec) -> None:
+    """Fail if the manager lacks a label, which would then take effect during its upgrade.
+
+    A manager that knows the label checks the other managers itself. Errors: SkepError.
+    """
+    level = CompatibilityLevel.V0_5  # for older labels, released clients only warned
+    for service in stack.Services:
+        for key in service.Labels:
+            if (label := find_label(key)) and label.since == level:
+                require_level_support(api, level, f"the label {key} of {service.Name}")
+                return
 
 
 def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:

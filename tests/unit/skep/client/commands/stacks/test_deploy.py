@@ -83,3 +83,12 @@ def test_failover_is_refused_on_an_old_manager_or_with_old_defaults(
 
     assert main(["stack", command, "shop"]) == 1
     assert message in capsys.readouterr().err
+
+
+def test_new_label_is_refused_on_an_old_manager(daemon, capsys):
+    Path("compose.yaml").write_text(FAILOVER_FILE.replace(", failover: true", ""))
+    daemon.responses["/version"] = {"Components": [{"Name": "Skep", "Version": "0.4.0"}]}
+    daemon.responses["/stacks/shop/settings"] = {"Defaults": "0.4.0"}
+
+    assert main(["stack", "deploy", "shop"]) == 1
+    assert "the label skep.database of shop_db needs Skep 0.5.0" in capsys.readouterr().err
