@@ -35,7 +35,8 @@ def plan_rounds(chance):
 def test_no_acknowledged_row_is_lost_in_many_failovers():
     """A failover counts if another member took writes while the fault lasted."""
     chance, failovers = random.Random(SEED), 0
-    with run_ledger() as ledger:
+    # Each failover starts a segment of the log, and each rewind or power cut copies them all.
+    with run_ledger(wal_segment_mb=1) as ledger:
         for fault, operation in plan_rounds(chance):
             print(f"{time.strftime('%T')} {fault} {operation}", flush=True)
             if operation:

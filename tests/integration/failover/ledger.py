@@ -93,13 +93,14 @@ class Ledger:
 
 
 @contextmanager
-def run_ledger(*, is_synchronous=True):
+def run_ledger(*, is_synchronous=True, wal_segment_mb=16):
     """Yield the ledger. Without synchrony, the writers' sessions do not wait for a standby."""
     with tempfile.TemporaryDirectory(prefix="acks-") as folder, prepare_group(DiskMachine) as group:
         shutil.copy(Path(__file__).with_name("writer.py"), folder)
         Path(folder, "journal").touch()
         (group.laptop / "init.sql").write_text("CREATE TABLE entries (key text PRIMARY KEY);")
         group.service["volumes"].append("./init.sql:/docker-entrypoint-initdb.d/init.sql:ro")
+        group.service["environment"]["POSTGRES_INITDB_ARGS"] = f"--wal-segsize={wal_segment_mb}"
         group.stack["services"]["writer"] = {
             "build": group.service["build"],
             "entrypoint": ["/usr/bin/python3", "/acks/writer.py"],
