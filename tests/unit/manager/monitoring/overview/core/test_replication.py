@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from manager.monitoring.metrics import build_replication_gauges
 from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.overview import build_overview
-from manager.monitoring.overview.core.recent_changes import RecentChanges
+from manager.monitoring.overview.core.recent_changes import WINDOW_NS, RecentChanges
 from manager.monitoring.overview.core.replication import check_replication, list_group_statuses
 from manager.state.queries.replication import list_members
 from skep.api.types.replication import MemberRole
@@ -59,9 +61,10 @@ def test_lost_member_names_its_recovery(groups):
     assert finding.Command == f"skep node recover host-{lost} --dry-run"
 
 
+@pytest.mark.slow
 def test_update_of_another_service_does_not_explain_a_waiting_member(groups):
     groups.deploy(stack(group(), app("web")))
-    groups.wait(60)
+    groups.wait(WINDOW_NS / 1e9)
     groups.deploy(stack(group(), app("web", image="v2")))
     groups.lose(lost := groups.home(2))
     groups.call(groups.env.store.update(lambda tx: tx.nodes.remove(lost)))
