@@ -9,6 +9,7 @@ from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import is_within
 from skep.api.labels.row import Labels
+from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.backups import (
     BACKUP_AFTER,
     BACKUP_BEFORE,
@@ -52,7 +53,9 @@ def check_members(spec: ServiceSpec) -> None:
     container, replicated = spec.TaskTemplate.ContainerSpec, spec.Mode.Replicated
     if container is None or replicated is None or container.Command != [MEMBER_PROGRAM]:
         return
-    if replicated.Replicas not in (0, MEMBER_COUNT) and REPLICATION_PRIMARY.is_set(spec.Labels):
+    is_autoscaled = any(key.startswith(AUTOSCALING.prefix) for key in spec.Labels)
+    has_other_count = is_autoscaled or replicated.Replicas not in (0, MEMBER_COUNT)
+    if has_other_count and REPLICATION_PRIMARY.is_set(spec.Labels):
         raise InvalidSpec(
             f"{spec.Name} fails over, so it needs {MEMBER_COUNT} replicas, or 0 to stop it. "
             "For one server, remove `failover` from its file, and use `skep deploy`"

@@ -21,3 +21,9 @@ def test_members_refuse_another_count(count):
 @pytest.mark.parametrize(("spec", "count"), [(MEMBERS, 0), (MEMBERS, 3), (group(), 2)])
 def test_members_may_stop_and_other_groups_may_shrink(spec, count):
     assert check_service_labels(replace(spec, Mode=replicas(count)), [spec]) == []
+
+
+def test_members_refuse_autoscaling():
+    labels = MEMBERS.Labels | {"skep.autoscale.max": "3", "skep.autoscale.cpu": "0.5"}
+    with pytest.raises(InvalidSpec, match="needs 3 replicas"):
+        check_service_labels(replace(MEMBERS, Labels=labels), [MEMBERS])
