@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 from engine.images.env import ImagesEnv
 from engine.images.record import IndexRecord
+from skep.api.access.image_namespaces import add_namespace
 from skep.api.references import Reference
 from skep.api.types.cluster_images import get_retention_tag, is_retention_tag
 
@@ -36,7 +37,11 @@ async def retain(env: ImagesEnv, reference: Reference) -> None:
     """
     image, index = env.store.resolve(reference.digest), env.store.find_index(reference.digest)
     name = get_retention_name(reference)
-    if env.store.get_image_id(name) != image.id:
+    tagged_id = env.store.get_image_id(name)
+    if env.namespace and env.store.owners.is_private(image.id):
+        # The leader does not know an image's owners, so it counts only the scope's own name.
+        tagged_id = env.store.unfiltered.get_image_id(add_namespace(env.namespace, name))
+    if tagged_id != image.id:
         await env.store.tag(name, image, index, is_automatic=True)
 
 

@@ -9,15 +9,20 @@ from msgspec.structs import replace
 
 from agent.images.client import PeerClient
 from agent.images.pull import PeerPuller
+from agent.images.reporter import list_reported_images
 from agent.images.server import ImageServer
 from agent.images.shared_pulls import SharedPulls
 from agent.images.sources import UnreachablePeers
 from agent.peers.client import PeerFailed
 from agent.peers.server import IMAGES_SERVICE, PeerServer
+from engine.images.access.views import restrict_to_namespace
+from engine.images.retention import retain
+from manager.images.core.inventory import ImageInventory
 from skep.api.errors import NotFound
 from skep.api.types.cluster_images import (
     ImageGrant,
     ImagePeer,
+    ImageReport,
     SourceQuery,
     SourceReply,
     get_retention_tag,
@@ -169,6 +174,37 @@ async def test_local_image_gets_a_retention_tag_and_no_digest_reference(peers):
     await node.puller.pull(grant, None)
 
     assert node.list_names(grant) == [f"{WEB}:{get_retention_tag(grant.Digest)}"]
+
+
+async def pull_outside_scope(peers):
+    """Give a node an image of the scope `shop` under a shared name."""
+    holder, node = await peers.start("holder"), await peers.start("node")
+    grant, owners = await holder.load(), holder.store.env.store.owners
+    owners.apply(owners.plan_addition(grant.Digest, ["shop"]))
+    node.store.env.store.has_policy = lambda: True
+    node.tracker.peers = [holder.offer(node, grant)]
+    await node.puller.pull(grant, None)
+    return node, grant
+
+
+async def test_private_image_under_a_shared_name_counts_for_its_scope_once_retained(peers):
+    node, grant = await pull_outside_scope(peers)
+    shop = restrict_to_namespace(node.store.env, "shop")
+    await shop.store.tag(f"{WEB}-files:1", node.store.env.store.resolve(grant.Digest))
+
+    await retain(shop, grant.reference)
+
+    inventory, images = ImageInventory(), list_reported_images(shop.store.unfiltered)
+    inventory.apply("node", ImageReport(SessionID="s", IsComplete=True, Added=[*images]))
+    assert [held.node_id for held in inventory.find(WEB, grant.Digest, ["shop"])] == ["node"]
+    assert [*inventory.find(WEB, grant.Digest, ["blog"])] == []
+
+
+async def test_scope_cannot_retain_a_private_image_that_it_does_not_own(peers):
+    node, grant = await pull_outside_scope(peers)
+
+    with pytest.raises(NotFound):
+        await retain(restrict_to_namespace(node.store.env, "blog"), grant.reference)
 
 
 @pytest.mark.parametrize("should_close", [True, False], ids=["dies", "stalls"])
