@@ -8,8 +8,10 @@ from typing import Final
 from agent.access.replica import AccessReplica, AccessSync
 from agent.feature import DaemonContext, NodeContext, NodeFeature
 from agent.hooks import Hooks
+from agent.link.link import Link
 from agent.link.messages import SessionMessage
 from agent.swarm.write_retrier import WriteRetrier
+from skep.process.supervisor import Loops
 
 
 def build_hooks(replica: AccessReplica, writes: WriteRetrier) -> Hooks:
@@ -20,10 +22,11 @@ def build_hooks(replica: AccessReplica, writes: WriteRetrier) -> Hooks:
         await sync.set_enabled(is_enabled=message.has_access_policy)
         await writes.attempt(sync.save)
 
-    return Hooks(
-        on_settings=on_settings,
-        session_loops=lambda link: {"access policy": partial(sync.run, link, writes.schedule)},
-    )
+    def start_session(link: Link) -> Loops:
+        sync.start_session()  # before any loop of the session can receive a task
+        return {"access policy": partial(sync.run, link, writes.schedule)}
+
+    return Hooks(on_settings=on_settings, session_loops=start_session)
 
 
 def _create(context: NodeContext) -> Hooks:

@@ -26,7 +26,7 @@ from skep.api.access.documents import (
     USER_PREFIX,
     AccessUpdate,
 )
-from skep.api.errors import SkepError
+from skep.api.errors import SkepError, Unavailable
 from skep.api.types.access import AccessPolicy, Credential, User
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
@@ -36,6 +36,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _SAVE_TIMEOUT_S = 2.0
+_POLICY_TIMEOUT_S = 120.0
 _RetryWrite = Callable[[Callable[[], Awaitable[bool]]], None]
 
 
@@ -53,6 +54,8 @@ class AccessReplica:
         self._unsaved_keys: set[str] = set()
         self._policy: AccessPolicy | None = None
         self._excluded_scopes: frozenset[str] | None = frozenset()
+        self._is_current = True
+        self._updated = Notifier()
 
     @property
     def authority(self) -> str:
@@ -82,11 +85,29 @@ class AccessReplica:
         users = (self._decode(key, User) for key in self._documents if key.startswith(USER_PREFIX))
         return next((user for user in users if user is not None and user.Name == name), None)
 
+    def mark_outdated(self) -> None:
+        """Make `wait_until_current` wait for the next complete update."""
+        self._is_current = False
+
+    async def wait_until_current(self) -> None:
+        """Wait for a policy that the leader has announced. Errors: Unavailable."""
+        if self._is_current:
+            return
+        try:
+            async with asyncio.timeout(_POLICY_TIMEOUT_S):
+                await self._updated.wait_for(lambda: self._is_current)
+        except TimeoutError as error:
+            raise Unavailable(
+                "the node has not received the access policy: check its connection to the managers"
+            ) from error
+
     async def load(self, records: Records) -> None:
         """Read the stored copy. Call this before the API starts serving."""
         self._records = records
         if documents := await records.load("access"):
             self._set_documents(documents)
+        if documents == {POLICY_KEY: POLICY_WITHOUT_GRANTS}:  # the policy has never arrived
+            self.mark_outdated()
 
     async def set_enabled(self, *, is_enabled: bool) -> None:
         """Enable access control (root only until the policy arrives), or clear the replica."""
@@ -105,6 +126,9 @@ class AccessReplica:
         if changed:
             self._set_documents(changed)
             self._unsaved_keys.update(changed)
+        if update.is_complete:
+            self._is_current = True
+            self._updated.notify()
         if POLICY_KEY in changed:
             for react in self.on_policy_change:
                 await react()
@@ -170,9 +194,16 @@ class AccessSync:
         """Record whether the cluster has a policy."""
         if self._is_enabled and not is_enabled:
             self._removals += 1
+        elif is_enabled and not self._is_enabled:
+            self._replica.mark_outdated()
         self._is_enabled = is_enabled
         self._changed.notify()
         await self._replica.set_enabled(is_enabled=is_enabled)
+
+    def start_session(self) -> None:
+        """Record that the policy may have changed while the node had no session."""
+        if self._is_enabled:
+            self._replica.mark_outdated()
 
     async def save(self) -> bool:
         """Store the documents that the disk lacks; return False if that fails."""

@@ -10,6 +10,7 @@ import structlog
 
 from agent.images.pull import PeerPuller
 from agent.link.link import Link
+from engine.containers.scopes import NodeScopes
 from engine.images.core.platform import format_platform
 from engine.images.env import ImagesEnv
 from engine.images.retention import get_retention_name, release_retention_tags, retain
@@ -39,8 +40,11 @@ _REFETCH_S: Final = 60.0
 class ImageKeeper:
     """Carries out the latest orders. They stay in force while the node has no leader."""
 
-    def __init__(self, images: ImagesEnv, puller: PeerPuller, clock: Clock) -> None:
+    def __init__(
+        self, images: ImagesEnv, scopes: NodeScopes, puller: PeerPuller, clock: Clock
+    ) -> None:
         self._images = images
+        self._scopes = scopes
         self._puller = puller
         self._clock = clock
         self._link: Link | None = None
@@ -69,8 +73,9 @@ class ImageKeeper:
         while True:
             await self._changed.wait_for(lambda: not self._is_applied)
             assert self._orders is not None
-            self._is_applied = True
             try:
+                await self._scopes.wait_until_current()
+                self._is_applied = True
                 await self._apply(self._orders)
             except SkepError as error:  # for example a full disk
                 log.warning("images.not_kept", error=error.message)
@@ -128,6 +133,7 @@ class ImageKeeper:
     async def _fetch(self, order: KeepOrder) -> None:
         grant, problem = order.Grant, ""
         try:
+            await self._scopes.wait_until_current()
             for platform in order.Platforms:
                 if platform not in self._find_stored(grant).values():
                     await self._puller.pull(grant, None, platform)

@@ -53,7 +53,7 @@ class ImageSharing:
             unreachable=UnreachablePeers(clock),
         )
         self._reporter = ImageReporter(containers.images.store, lambda: self.server.endpoint, clock)
-        self._keeper = ImageKeeper(containers.images, self.puller, clock)
+        self._keeper = ImageKeeper(containers.images, containers.scopes, self.puller, clock)
 
     def list_loops(self) -> Loops:
         """Return the loops that serve the peers and keep images. Start them before a session."""

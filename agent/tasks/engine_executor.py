@@ -106,6 +106,7 @@ class EngineExecutor:
         Concurrent tasks share one pull. If the registry fails, the local image with that name is
         used. The image's signature is verified here, where the credentials are known.
         """
+        await self._env.scopes.wait_until_current()
         images = select_task_images(self._env, owner, confinement)
         scope = "" if images.access is UNRESTRICTED else images.access.default_namespace
         pull_key = f"{reference} {auth} {scope}"
@@ -170,6 +171,7 @@ class EngineExecutor:
         secret_files: Sequence[str] = (),
     ) -> str:
         """Create the container."""
+        await self._env.scopes.wait_until_current()
         if self._env.settings.current.is_rootless:
             reservations, published = self._env.networks.reservations, self._overlay.published_ports
             host_ports.check_ingress_ports(container.ports, reservations, published)

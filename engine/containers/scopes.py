@@ -18,6 +18,9 @@ class PolicySource(Protocol):
     def may_run(self, scope: str) -> bool:
         """Return whether a scope may have containers and builds on this node."""
 
+    async def wait_until_current(self) -> None:
+        """Wait for a policy that the leader has announced. Errors: Unavailable."""
+
 
 class NodeScopes:
     """Indexes the policy's scopes, for checks that run outside a user's request."""
@@ -34,6 +37,15 @@ class NodeScopes:
         """
         self._source = source
         self.is_loaded.set()
+
+    async def wait_until_current(self) -> None:
+        """Wait until the node knows the scopes of the leader's tasks and images.
+
+        They can arrive before the policy, and a stack without a known scope is unrestricted.
+        Errors:  Unavailable.
+        """
+        if self._source is not None:
+            await self._source.wait_until_current()
 
     def get_policy(self) -> AccessPolicy | None:
         """Return the current policy, or None."""

@@ -71,6 +71,9 @@ class FakePolicySource:
     def may_run(self, scope: str) -> bool:
         return scope not in self.excluded_scopes
 
+    async def wait_until_current(self) -> None:
+        pass
+
     def find_credential(self, credential_id: str) -> None:
         return None
 
