@@ -22,7 +22,11 @@ from manager.orchestrator.core.updater import has_unfinished_update, is_update_p
 from manager.rollouts.core.changes import record_service_change
 from manager.secrets.core.expiry import describe_expired
 from manager.secrets.core.label_references import check_new_version, find_label_referrers
-from manager.secrets.core.password_rotation import check_password_rotation, list_rotation_warnings
+from manager.secrets.core.password_rotation import (
+    check_member_secret,
+    check_password_rotation,
+    list_rotation_warnings,
+)
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 from manager.state.core.query import Rows
@@ -101,7 +105,9 @@ def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -
     for service in services:
         for spec in specs_in_use(tx, service):
             check_variable_values(tx, _with_new_ids(spec, new_ids))
-        check_password_rotation(tx, service.spec, _with_new_ids(service.spec, new_ids))
+        rotated = _with_new_ids(service.spec, new_ids)
+        check_member_secret(tx, service.spec, rotated)
+        check_password_rotation(tx, service.spec, rotated)
         _rotate_service(tx, service, new_ids, author)
     return services
 

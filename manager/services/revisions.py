@@ -17,6 +17,7 @@ from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import record_service_change, supersede_rollout
 from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.operations import StaleRollout, inspect_rollout, resolve_rollout
+from manager.secrets.core.password_rotation import check_member_secret
 from manager.secrets.core.revocations import (
     reject_revoked_variables,
 )
@@ -195,6 +196,7 @@ def with_revision_spec(
         spec = with_current_variables(tx, service, spec, has_served=False)
     check_image_exists(tx, service, spec)
     check_references(tx, spec)
+    check_member_secret(tx, service.spec, spec)
     reject_revoked_variables(tx, get_owner(service), spec, service.spec)
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)

@@ -50,6 +50,7 @@ from manager.rollouts.core.changes import abort, record_service_change
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import describe_expired_references
+from manager.secrets.core.password_rotation import check_member_secret
 from manager.secrets.core.revocations import (
     reject_revoked_variables,
 )
@@ -247,6 +248,7 @@ def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> l
             "the service still runs as a replication group; end that with a rolling update first"
         )
     check_references(tx, spec)
+    check_member_secret(tx, service.spec, spec)
     reject_revoked_variables(tx, get_owner(service), spec, service.spec)
     check_ports(tx, spec, service.id)
     return check_certificate(tx, spec, service)
@@ -300,6 +302,7 @@ async def roll_back_service(
         previous = find_rollback_spec(tx, service, is_manual=True)
         check_image_exists(tx, service, previous)
         check_references(tx, previous)
+        check_member_secret(tx, service.spec, previous)
         reject_revoked_variables(tx, get_owner(service), previous, service.spec)
         check_ports(tx, previous, service.id)
         check_certificate(tx, previous, service)
