@@ -33,6 +33,7 @@ from manager.orchestrator.core.crash_loops import (
     EARLY_EXIT_NS,
     count_crashes,
 )
+from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.exclusive_jobs import find_unreported_attempt
 from manager.orchestrator.core.replicated import get_replicas
@@ -57,7 +58,7 @@ from skep.api.types.nodes import NodeState
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
-from skep.process.times import SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 _LEVELS: Final = tuple(Level)
 _PLANNED_GAP_NS: Final = 8 * SECOND_NS
@@ -204,6 +205,9 @@ def _estimate_start_ns(view: View, tasks: list[Task]) -> int:
     if not ended or not (newest.ended_ns or newest.attempt):
         return newest.meta.created_ns
     last = ended[-1]
+    # The last task of a removed node is deleted, so `last` may have ended long before the problem.
+    if newest.meta.created_ns - last.ended_ns > restart_policy(last.spec).delay_ns + MINUTE_NS:
+        return newest.meta.created_ns
     crashes = count_crashes(last, last.spec, last.ended_ns)
     is_crash = crashes is not None and crashes.task_id == last.id
     return estimate_onset_ns(crashes) if crashes and is_crash else last.ended_ns
