@@ -52,6 +52,7 @@ async def restore_cluster(
         Nodes=backup.summary.Nodes,
         Repository=next(iter(backup.summary.Repositories), ""),
         IsAutolocked=backup.summary.IsAutolocked,
+        Groups=backup.summary.Groups,
     )
 
 

@@ -19,6 +19,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import (
     MemberData,
     explain_no_clone,
+    explain_no_quorum,
     iter_all_members,
     list_member_data,
 )
@@ -89,8 +90,9 @@ async def _recover_group(
     view, service, stack = env.store.view(), lost[0].service, lost[0].consumer.stack
     name = service.spec.Name
     rebuild = next((r for r in request.Rebuild or () if r.partition(".")[0] == name), "")
-    first = list_member_data(view, service)[0]
-    snapshots = await read([VolumeID(v, stack) for v in first.replicated]) if rebuild else {}
+    first, slots = list_member_data(view, service)[0], [member.slot for member in lost]
+    needs_backups = rebuild or explain_no_quorum(view, service, slots)
+    snapshots = await read([VolumeID(v, stack) for v in first.replicated]) if needs_backups else {}
     recovery = MemberRecovery(
         operation_id=new_object_id(),
         service_id=service.id,
@@ -104,7 +106,7 @@ async def _recover_group(
     try:
         return await _store(env, request, partial(plan_member_recovery, request=recovery))
     except (Conflict, NotFound, PermissionDenied) as error:
-        is_down = explain_no_clone(view, service, [member.slot for member in lost])
+        is_down = explain_no_clone(view, service, slots)
         problem = f"cannot replace {', '.join(member.name for member in lost)}: {error.message}"
         return RestorePlan(Services=[name] if is_down else [], Problems=[problem])
 

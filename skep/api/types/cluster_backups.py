@@ -81,6 +81,7 @@ class StateSummary(Struct, frozen=True, kw_only=True):
 
     Counts:        the number of objects of each kind.
     Repositories:  the `hash_repository` of the secret that the backup was written with, by name.
+    Groups:        the number of members of each replication group that has data.
     """
 
     ClusterID: str
@@ -90,6 +91,7 @@ class StateSummary(Struct, frozen=True, kw_only=True):
     IsAutolocked: bool = False
     Warnings: list[str] = field(default_factory=list)
     Repositories: dict[str, str] = field(default_factory=dict)
+    Groups: dict[str, int] = field(default_factory=dict)
 
 
 class BackupChoice(Struct, frozen=True, kw_only=True):
@@ -121,6 +123,7 @@ class RestoredCluster(Struct, frozen=True, kw_only=True):
     """The result of a restore. `Time` is that of the backup, and `NodeID` the new manager.
 
     Repository:  the name of the secret that the backup was written with.
+    Groups:      as in `StateSummary`.
     """
 
     NodeID: str
@@ -129,6 +132,7 @@ class RestoredCluster(Struct, frozen=True, kw_only=True):
     Repository: str = ""
     Nodes: list[FormerNodeStatus] = field(default_factory=list)
     IsAutolocked: bool = False
+    Groups: dict[str, int] = field(default_factory=dict)
 
 
 class RestoreEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 
 from manager.data.cluster.core.restore import list_backed_up_volumes
 from manager.orchestrator.claims.core.consumers import get_service_consumer
+from manager.orchestrator.claims.core.member_data import iter_all_members
 from manager.orchestrator.claims.core.mounts import list_data_mounts
 from manager.state.core.query import View
 from manager.state.objects.image import LocalImage
@@ -49,6 +51,7 @@ def summarize_state(view: View) -> StateSummary:
         IsAutolocked=bool(cluster.unlock_key),
         Warnings=[*_warn_of_node_ids(view), *_warn_of_empty_starts(view)],
         Repositories=_hash_repositories(view),
+        Groups=dict(Counter(m.consumer.name for m in iter_all_members(view) if m.claims)),
     )
 
 

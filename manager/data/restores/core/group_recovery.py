@@ -7,6 +7,7 @@ the user must ask for a *rebuild*: a new group from one member's data, or from t
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -41,7 +42,7 @@ from manager.state.queries.volume_ids import (
     find_valid_backup,
     list_volume_operations,
 )
-from skep.api.errors import Conflict
+from skep.api.errors import Conflict, NotFound
 from skep.api.types.restores import RestorePlan
 from skep.api.types.volume_operations import VolumeOperationPhase
 from skep.process.times import SECOND_NS, to_api_time
@@ -83,7 +84,7 @@ def plan_member_recovery(tx: Transaction, request: MemberRecovery) -> RestorePla
     lost += [m for m in members if m not in lost and is_gone(tx.nodes.get(m.node_id))]
     survivors = [member for member in members if member not in lost]
     if not request.rebuild:
-        raise Conflict(f"{reason}. {_offer_rebuild(tx, lost[0], survivors)}")
+        raise Conflict(f"{reason}. {_offer_rebuild(tx, request, members, survivors)}")
     for node in (tx.nodes.require(member.node_id) for member in survivors):
         if not has_session(node):
             raise Conflict(f"{node.display_name} does not answer, and its member may still work")
@@ -154,17 +155,34 @@ def _place(
     return changes
 
 
-def _offer_rebuild(state: State, lost: MemberData, survivors: Sequence[MemberData]) -> str:
-    name = lost.consumer.name
-    records = (find_backup_record(state, volume, lost.consumer.stack) for volume in lost.replicated)
-    times_ns = [last.time_ns for record in records if (last := find_valid_backup(state, record))]
+def _list_backup_times_ns(state: State, request: MemberRecovery, first: MemberData) -> list[int]:
+    """Prefer the repository to the records, which lack the last backups after a cluster restore."""
+    with suppress(Conflict, NotFound):
+        sources, _ = _choose_backups(state, replace(request, is_from_backups=True), first, "")
+        return [source.time_ns for source in sources.values()]
+    records = (find_backup_record(state, name, first.consumer.stack) for name in first.replicated)
+    return [last.time_ns for record in records if (last := find_valid_backup(state, record))]
+
+
+def _offer_rebuild(
+    state: State,
+    request: MemberRecovery,
+    members: Sequence[MemberData],
+    survivors: Sequence[MemberData],
+) -> str:
+    name, times_ns = members[0].consumer.name, _list_backup_times_ns(state, request, members[0])
     since = (
         to_api_time(min(times_ns) // SECOND_NS * SECOND_NS) if times_ns else "it, if there is one"
     )
     backups = f"takes the last backup, and loses all writes since {since}"
+    if len(survivors) > 1:
+        first = "Wait for its failover"
+    elif 2 * sum(member.node_id in state.nodes for member in members) < len(members):
+        first = "Too many of its nodes have left the swarm"
+    else:
+        first = f"Bring {'a node' if survivors else 'its nodes'} back to lose nothing"
     if not survivors:
-        return f"Bring its nodes back to lose nothing; `--rebuild {name}` {backups}"
-    first = "Wait for its failover" if len(survivors) > 1 else "Bring a node back to lose nothing"
+        return f"{first}; `--rebuild {name}` {backups}"
     seed = f"{name}.SLOT" if len(survivors) > 1 else name
     return (
         f"{first}; `--rebuild {seed}` forms a new group from the data of "

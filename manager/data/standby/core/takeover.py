@@ -56,7 +56,10 @@ def explain_delay(state: State, plan: StandbyPlan, now_ns: int) -> str:
     if plan.takeover_refusal:
         return plan.takeover_refusal
     if are_backups_paused(state):
-        return "the cluster was restored from a backup"
+        return (
+            "the cluster was restored from a backup, which pauses takeovers until "
+            "`skep cluster backup --repository`"
+        )
     if home and home.spec.Availability == NodeAvailability.DRAIN:
         return f"{home.display_name} is drained, so its absence is planned"
     if home and home.stop_announced_ns and now_ns - home.stop_announced_ns < RESTART_WAIT_NS:

@@ -132,16 +132,23 @@ def has_joined(service: Service, member: GroupMember) -> bool:
     return member.is_up and member.role is not MemberRole.UNKNOWN
 
 
-def explain_no_clone(state: State, service: Service, slots: Collection[int]) -> str:
-    """Return why the rest of a group could not refill these members; "" if it can."""
+def explain_no_quorum(state: State, service: Service, slots: Collection[int]) -> str:
+    """Return how few members a group has without these; "" if it has at least half of them."""
     name, members = service.spec.Name, list_member_data(state, service)
     rest = [m for m in members if m.slot not in slots and is_up(state.nodes.get(m.node_id))]
-    # A primary without a quorum keeps its role for some seconds.
     if 2 * len(rest) < len(members):
         return f"{name} has only {len(rest)} of its {len(members)} members left"
+    return ""
+
+
+def explain_no_clone(state: State, service: Service, slots: Collection[int]) -> str:
+    """Return why the rest of a group could not refill these members; "" if it can."""
+    # A primary without a quorum keeps its role for some seconds.
+    if reason := explain_no_quorum(state, service, slots):
+        return reason
     primary = find_primary(list_members(state.unfiltered, service))
     if primary is None or not primary.is_up or primary.slot in slots:
-        return f"no other member is known to be the one primary of {name}"
+        return f"no other member is known to be the one primary of {service.spec.Name}"
     return ""
 
 

@@ -28,7 +28,7 @@ from manager.orchestrator.claims.core.groups import (
     list_free_nodes,
     needs_own_node,
 )
-from manager.orchestrator.claims.core.member_data import find_claim_member
+from manager.orchestrator.claims.core.member_data import explain_no_quorum, find_claim_member
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.orchestrator.claims.core.same_node import (
     LEAVE_HINT,
@@ -179,8 +179,12 @@ def _explain_pinned(
 
 
 def _suggest_for_member(state: State, node: Node | None, claim: Claim) -> str:
-    """Return advice for a member of a replication group, which needs no backup to go on."""
-    recovery = f"replace the member with `skep node recover {get_hostname(state, claim)}`"
+    """Return advice for a member of a replication group, which clones while the rest works."""
+    command = f"skep node recover {get_hostname(state, claim)}"
+    recovery = f"replace the member with `{command}`"
+    member = find_claim_member(state, [claim])
+    if member and explain_no_quorum(state, member.service, [member.slot]):
+        recovery = f"see how to rebuild the group with `{command} --dry-run`"
     if node is None:
         return recovery
     if has_disk_fault(node):

@@ -218,7 +218,8 @@ RESTORE = Command(
     description="Create a cluster from a backup, on a node that is in no swarm. The node becomes "
     "the only manager. It reads FILE from its own disk; --key-file is read on this machine.\n\n"
     "With --repository-file, the node reads the state and the images from a restic repository. "
-    "Then join new nodes, and restore the volumes with `skep node recover --all`.",
+    "Then join new nodes, and restore the volumes with `skep node recover --all`. "
+    "Add `--rebuild SERVICE` for each replication group.",
     examples=(
         "skep cluster restore cluster.bak --key-file backup.key --advertise-addr 10.0.0.1",
         "skep cluster restore --repository-file backups.env",

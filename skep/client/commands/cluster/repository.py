@@ -163,10 +163,14 @@ def _describe_restore(result: RestoredCluster, join_command: str) -> Iterator[st
     ]
     yield from ("", *format_table([("HOSTNAME", "ROLE", "LABELS", "DATA"), *rows]), "")
     yield "1. Join new machines. Step 2 gives each the labels of the former node with its hostname."
+    for name, count in result.Groups.items():
+        yield f"   {name} needs {count} nodes in all, one for each member."
     yield f"     {join_command}"
     yield "2. Restore the volumes. Until then, their services wait."
-    yield "     skep node recover --all"
-    yield "3. Resume the backups. Until then, no schedule writes or deletes a snapshot."
+    if result.Groups:
+        yield "   A rebuild loses the writes that only a group's lost members have."
+    yield "     skep node recover --all" + "".join(f" --rebuild {name}" for name in result.Groups)
+    yield "3. Resume backups and takeovers. Until then, no schedule writes or deletes a snapshot."
     yield f"     skep cluster backup --repository {result.Repository}".rstrip()
     if result.IsAutolocked:
         yield ""
