@@ -5,11 +5,11 @@ from __future__ import annotations
 from manager.orchestrator.core.database_passwords import changes_client_password
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.transaction import Transaction
-from manager.state.queries.replication import is_replication_group
+from manager.state.queries.replication import has_postgres_members
 from manager.state.queries.variables import read_content, read_variables
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.secret_variables import list_sources
-from skep.api.labels.table.databases import MEMBER_COUNT, MEMBER_PROGRAM
+from skep.api.labels.table.databases import MEMBER_COUNT
 from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.types.services import ServiceSpec
 
@@ -36,7 +36,7 @@ def check_password_rotation(tx: Transaction, old: ServiceSpec, new: ServiceSpec)
 
 def check_member_secret(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> None:
     """Reject a rolling change of the secret of PostgreSQL's members. Errors: InvalidSpec."""
-    if not (_runs_members(old) and _runs_members(new)):
+    if not all(has_postgres_members(spec) and get_replicas(spec) for spec in (old, new)):
         return
     before, after = (read_variables(tx, spec).get("SKEP_MEMBER_SECRET") for spec in (old, new))
     if before != after:
@@ -59,12 +59,6 @@ def list_rotation_warnings(tx: Transaction, old: ServiceSpec, new: ServiceSpec) 
     else:
         advice = "Skep only checks this password, so it must be changed in the server first"
     return [f"the database {new.Name} restarts with the new password: {advice}"]
-
-
-def _runs_members(spec: ServiceSpec) -> bool:
-    container = spec.TaskTemplate.ContainerSpec
-    is_member = container is not None and container.Command == [MEMBER_PROGRAM]
-    return is_member and is_replication_group(spec) and get_replicas(spec) > 0
 
 
 def _explain_no_login(database: DeclaredDatabase, spec: ServiceSpec, variable: str) -> str:

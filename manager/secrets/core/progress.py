@@ -129,15 +129,13 @@ def _compute_state(
         and (rollout is not None or not is_updating(service))
     ):
         return RotationState.DONE, summary
-    stall_reason = _find_stall_reason(view, service, tasks)
-    is_stuck = idle_ns > (BLOCKED_TIMEOUT_NS if stall_reason else NO_PROGRESS_TIMEOUT_NS)
+    stall_reason, timeout_ns = _find_stall(view, service, tasks)
+    is_stuck = idle_ns > timeout_ns
     if _has_refused_password(tasks, other_ids):
         is_stuck = True
     elif any(map(lacks_password, tasks)) or describe_awaited_password(view, service):
         # A replication group needs a switchover first. The database's own state shows a failure.
         is_stuck = idle_ns > NO_PROGRESS_TIMEOUT_NS
-    elif (wait := find_wait_to_stop(service)) and stall_reason == wait.reason:
-        is_stuck = idle_ns > NO_PROGRESS_TIMEOUT_NS  # a member with much data starts slowly
     reason = stall_reason or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
     awaited = (task for task in tasks if not _is_ready(service, task, other_ids, now_ns))
@@ -196,7 +194,17 @@ def _get_last_progress_ns(service: Service, tasks: list[Task]) -> int:
     return max([service.meta.updated_ns, *times_ns]) + max(policy.delay_ns, policy.monitor_ns)
 
 
-def _find_stall_reason(view: View, service: Service, tasks: list[Task]) -> str:
+def _find_stall(view: View, service: Service, tasks: list[Task]) -> tuple[str, int]:
+    """Return why a service makes no progress, and how long its rotation may wait for it."""
+    if reason := _find_task_obstacle(view, service, tasks):
+        return reason, BLOCKED_TIMEOUT_NS
+    reason = get_blocked_reason(service.update_status)
+    if wait := find_wait_to_stop(service):  # a member with much data starts slowly
+        return wait.reason if wait.is_stuck else reason, NO_PROGRESS_TIMEOUT_NS
+    return reason, BLOCKED_TIMEOUT_NS if reason else NO_PROGRESS_TIMEOUT_NS
+
+
+def _find_task_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
     for task in tasks:
         if error := task.status.Err or get_reload_error(task):
             return error
@@ -210,5 +218,4 @@ def _find_stall_reason(view: View, service: Service, tasks: list[Task]) -> str:
         return "its tasks keep failing"
     if dependencies := find_wait(view, service).reason:
         return f"waits for {dependencies}"
-    wait = find_wait_to_stop(service)
-    return wait.reason if wait and wait.is_stuck else get_blocked_reason(service.update_status)
+    return ""

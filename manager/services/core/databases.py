@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from manager.orchestrator.core.replicated import get_replicas
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.replication import has_postgres_members
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import is_within
@@ -18,8 +20,7 @@ from skep.api.labels.table.backups import (
     BACKUP_QUERY,
     BACKUP_STOP,
 )
-from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, MEMBER_COUNT, MEMBER_PROGRAM
-from skep.api.labels.table.replication import REPLICATION_PRIMARY
+from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, MEMBER_COUNT
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.labels.value_types import MAX_COMMAND_LENGTH
 from skep.api.labels.volume_use import get_volume_use
@@ -50,12 +51,10 @@ def check_database(spec: ServiceSpec) -> None:
 
 def check_members(spec: ServiceSpec) -> None:
     """Reject a replica count with which PostgreSQL's members cannot serve. Errors: InvalidSpec."""
-    container, replicated = spec.TaskTemplate.ContainerSpec, spec.Mode.Replicated
-    if container is None or replicated is None or container.Command != [MEMBER_PROGRAM]:
+    if not has_postgres_members(spec):
         return
     is_autoscaled = any(key.startswith(AUTOSCALING.prefix) for key in spec.Labels)
-    has_other_count = is_autoscaled or replicated.Replicas not in (0, MEMBER_COUNT)
-    if has_other_count and REPLICATION_PRIMARY.is_set(spec.Labels):
+    if is_autoscaled or get_replicas(spec) not in (0, MEMBER_COUNT):
         raise InvalidSpec(
             f"{spec.Name} fails over, so it needs {MEMBER_COUNT} replicas, or 0 to stop it. "
             "For one server, remove `failover` from its file, and use `skep deploy`"

@@ -15,6 +15,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_session, may_get_traffic
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.labels.replication import has_role_probe
+from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.types.replication import MemberRole, ReplicationStatus
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -45,6 +46,13 @@ class GroupMember(Struct, frozen=True, kw_only=True):
 def is_replication_group(spec: ServiceSpec) -> bool:
     """Return whether a service has a role probe."""
     return has_role_probe(spec.Labels) and spec.Mode.Replicated is not None
+
+
+def has_postgres_members(spec: ServiceSpec) -> bool:
+    """Return whether a service is a group of Skep's own members for PostgreSQL."""
+    container = spec.TaskTemplate.ContainerSpec
+    is_member = container is not None and container.Command == [MEMBER_PROGRAM]
+    return is_member and is_replication_group(spec)
 
 
 def is_group_task(task: Task) -> bool:

@@ -45,7 +45,7 @@ from manager.state.queries.volume_ids import (
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.restores import RestorePlan
 from skep.api.types.volume_operations import VolumeOperationPhase
-from skep.process.times import SECOND_NS, to_api_time
+from skep.process.times import format_whole_seconds
 
 
 class MemberRecovery(Struct, frozen=True, kw_only=True):
@@ -171,9 +171,7 @@ def _offer_rebuild(
     survivors: Sequence[MemberData],
 ) -> str:
     name, times_ns = members[0].consumer.name, _list_backup_times_ns(state, request, members[0])
-    since = (
-        to_api_time(min(times_ns) // SECOND_NS * SECOND_NS) if times_ns else "it, if there is one"
-    )
+    since = format_whole_seconds(min(times_ns)) if times_ns else "it, if there is one"
     backups = f"takes the last backup, and loses all writes since {since}"
     if len(survivors) > 1:
         first = "Wait for its failover"
