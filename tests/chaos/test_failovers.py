@@ -6,6 +6,7 @@ import subprocess
 import time
 from contextlib import ExitStack
 from itertools import count
+from pathlib import Path
 
 import pytest
 
@@ -53,10 +54,20 @@ def test_no_acknowledged_row_is_lost_in_many_failovers():
         ledger.check_members_equal()
 
 
+def give_each_machine_a_cpu_share(machines):
+    """Weigh the machines' common cgroup as much as their separate ones would weigh together."""
+    parent = f"skep-{machines[0].name}"
+    weight = Path("/sys/fs/cgroup", parent, "cpu.weight")
+    if not weight.exists():
+        weight = Path("/sys/fs/cgroup/cpu", parent, "cpu.shares")
+    weight.write_text(str(int(weight.read_text()) * len(machines)))
+
+
 @pytest.mark.skipif(not LOAD, reason="make test-chaos")
 def test_high_load_causes_no_failover():
     with run_ledger() as ledger:
         ledger.settle()
+        give_each_machine_a_cpu_share(ledger.group.machines)
         timeline, start_s = ledger.wait_for_writes().timeline, time.monotonic()
         with ExitStack() as stack:
             for _ in range(LOAD):
