@@ -135,4 +135,5 @@ def test_recovery_loads_the_dump_of_a_label_that_was_added_later(hosts):
 
     assert f"restoring books_rows on {holder.hostname} from the standby copy of " in output
     assert f"are lost, unless {lost.hostname} returns" in output
+    assert "books_rows gets back only what its dump contains" in output
     assert read_files(holder, "books_rows") == {"row": "ORDER"}

@@ -241,6 +241,8 @@ def _choose_source(
         messages.append(_offer_copy(state, request, copy, backup))
     elif standby:
         plan.Warnings.append(describe_loss(source, standby.source, request.node_name))
+        if standby.is_dump:
+            plan.Warnings.append(f"{source} gets back only what its dump contains")
         place = MovedCopy(f"the standby copy of {source}", standby.node_id, standby.source.time_ns)
         return define_from_standby(state, group, source, owner, standby), place
     elif stored:
