@@ -24,8 +24,8 @@ from manager.data.restores.core.snapshots import (
 from manager.data.restores.core.standby import (
     StandbyOffer,
     define_from_standby,
-    describe_loss,
     get_volume_owner,
+    list_losses,
 )
 from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
@@ -240,9 +240,7 @@ def _choose_source(
         messages = plan.Problems if stored or _is_needed(group, source) else plan.Warnings
         messages.append(_offer_copy(state, request, copy, backup))
     elif standby:
-        plan.Warnings.append(describe_loss(source, standby.source, request.node_name))
-        if standby.is_dump:
-            plan.Warnings.append(f"{source} gets back only what its dump contains")
+        plan.Warnings.extend(list_losses(source, standby, request.node_name))
         place = MovedCopy(f"the standby copy of {source}", standby.node_id, standby.source.time_ns)
         return define_from_standby(state, group, source, owner, standby), place
     elif stored:

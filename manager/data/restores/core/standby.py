@@ -131,6 +131,12 @@ def settle_standby_copies(tx: Transaction, operation: VolumeOperation) -> Volume
     return replace(operation, notes=notes)
 
 
+def list_losses(name: str, offer: StandbyOffer, node_name: str) -> list[str]:
+    """Return the warnings for a recovery from a volume's standby copy."""
+    files = [f"{name} gets back only what its dump contains"] if offer.is_dump else []
+    return [describe_loss(name, offer.source, node_name), *files]
+
+
 def describe_loss(name: str, source: StandbySource, node_name: str) -> str:
     """Describe the writes that a volume's standby copy lacks."""
     return (
