@@ -15,9 +15,10 @@ pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(900)]
 
 # The member's data is in PGDATA, and its peer is a primary on port 5433.
 _SETUP = r"""
-export PGDATA=/tmp/own PYTHONPATH=/opt/skep-member PATH=/tmp/bin:$PATH PGCTLTIMEOUT=300
-mkdir /tmp/own /tmp/bin /dev/shm/skep-member
-chmod 700 /tmp/own
+export PGDATA=/scratch/own PYTHONPATH=/opt/skep-member PATH=/scratch/bin:$PATH
+export PGCTLTIMEOUT=300
+mkdir /scratch/own /scratch/bin /dev/shm/skep-member
+chmod 700 /scratch/own
 sql() { psql -XAtq -vON_ERROR_STOP=1 "$@"; }
 ctl() { pg_ctl "$@" >&2; }
 member() {
@@ -36,16 +37,16 @@ diverge() {
 }
 kill_member_after() {
     printf '#!/bin/sh\n/bin/%s "$@"\ncase $* in *dry-run) ;; *) kill -9 $PPID ;; esac' $1 \
-        >/tmp/bin/$1
-    chmod +x /tmp/bin/$1
+        >/scratch/bin/$1
+    chmod +x /scratch/bin/$1
 }
 rebuild() {
     rm -rf /var/lib/skep-member/*
     member "data.recover(); seed.prepare(data, 'secret'); print('seeded')" 2>&1 | tail -n 1
 }
-initdb -N -D /tmp/peer >&2
-printf 'wal_log_hints = on\nwal_keep_size = 128MB\n' >>/tmp/peer/postgresql.conf
-ctl start -D /tmp/peer -o '-p 5433'
+initdb -N -D /scratch/peer >&2
+printf 'wal_log_hints = on\nwal_keep_size = 128MB\n' >>/scratch/peer/postgresql.conf
+ctl start -D /scratch/peer -o '-p 5433'
 sql -p 5433 -c "CREATE TABLE notes AS SELECT 'first' AS note"
 """
 # A busy primary writes log after pg_rewind has listed its files.
@@ -67,11 +68,12 @@ member "data.mark()"
 
 @pytest.fixture(scope="module")
 def run():
-    config = ContainerConfig(Env=["PGDATA=/tmp/own"], Cmd=["pg_ctl", "start"])
+    config = ContainerConfig(Env=["PGDATA=/scratch/own"], Cmd=["pg_ctl", "start"])
     request = add_release(ContainerCreateRequest(), config)
     successor = f"successor() {{ {shlex.join([*request.Entrypoint, *request.Cmd])}; }}"
     flags = ["--rm", "--init", "--network=none", "--user=postgres"]
-    flags += ["--tmpfs=/tmp:exec,mode=1777", "--tmpfs=/var/lib/skep-member:mode=1777"]
+    # Not /tmp: the image has its programs at the path of the checkout, which may be there.
+    flags += ["--tmpfs=/scratch:exec,mode=1777", "--tmpfs=/var/lib/skep-member:mode=1777"]
     flags += [f"--volume={CONTEXT}:/opt/skep-member/skep/postgres_member:ro"]
 
     def run_script(*lines):
