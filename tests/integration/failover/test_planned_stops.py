@@ -11,6 +11,9 @@ from tests.manual.conftest import needs_hosts
 
 pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(1800)]
 
+# TimeoutStopSec of skep.service. The switchover may take 20 s of it, and the member's stop 60 s.
+_SHUTDOWN_TIMEOUT_S = 90
+
 
 @contextmanager
 def one_promotion(ledger):
@@ -36,7 +39,7 @@ def test_update_drains_shutdown_and_way_back_keep_all_rows():
 
         with one_promotion(ledger) as (primary, *_):
             (primary.root / "exec" / STOP_MARKER).touch()
-            primary.stop()
+            primary.stop(_SHUTDOWN_TIMEOUT_S)
             primary.power_off()
             primary.power_on()
             wait_until_settled(group.machines, 3)

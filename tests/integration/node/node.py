@@ -118,13 +118,13 @@ class Node:
         self.process.kill()
         self.process.wait()
 
-    def stop(self) -> None:
+    def stop(self, timeout_s: float = 30) -> None:
         """Stop the daemon with SIGTERM."""
         if self.process is None or self.process.poll() is not None:
             return
         self.process.send_signal(signal.SIGTERM)
         try:
-            self.process.wait(30 * TIMEOUT_SCALE)
+            self.process.wait(timeout_s * TIMEOUT_SCALE)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
