@@ -123,6 +123,7 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     """
     spec = request.Spec
     changeset.restores_secrets = request.RestoreSecrets
+    changeset.environment = request.Environment or changeset.environment
     if request.Project is not None and changeset.defaults.includes(COMPOSE_SERVICES):
         check_project(request.Project)
         changeset.project = request.Project

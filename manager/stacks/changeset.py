@@ -12,6 +12,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions
 from skep.api.errors import SkepError, strip_rpc_prefix
+from skep.api.types.environments import StackEnvironment
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import (
@@ -72,6 +73,7 @@ class Changeset:
     replaced: StackRevision | None = None
     defaults: StackDefaults = field(init=False)
     project: StackProject | None = field(init=False)
+    environment: StackEnvironment | None = field(init=False)
     steps: list[DeployStep] = field(default_factory=list)
     target: StackSnapshot | None = None
     cause: str = ""
@@ -85,6 +87,7 @@ class Changeset:
         self.defaults = get_defaults(self.tx, self.stack)
         latest = find_latest(self.tx, self.stack)
         self.project = None if latest is None else latest.project
+        self.environment = None if latest is None else latest.environment
         revisions = reversed(list_revisions(self.tx, self.stack))
         self.base_number = next((r.number for r in revisions if r.state is DeployState.DEPLOYED), 0)
 

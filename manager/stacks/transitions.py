@@ -89,6 +89,7 @@ def start_revision(
         deadline_ns=deadline_ns,
         defaults=changeset.defaults,
         project=changeset.project,
+        environment=changeset.environment,
         next_steps=changeset.steps,
         changed_databases=changeset.changed_databases,
     )

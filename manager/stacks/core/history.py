@@ -52,6 +52,7 @@ def get_settings(view: View | Transaction, stack: str) -> StackSettings:
         DeployedCommit=next(reversed(list_deployed_commits(view, stack)), ""),
         IsNew=latest is None and not list_services(view, stack),
         Project=(latest and latest.project) or StackProject(),
+        Environment=None if latest is None else latest.environment,
     )
 
 

@@ -78,9 +78,17 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "wireguard": 4,
     },
     NodeDrain: {"stops_members": 5},
-    StackDeployRequest: {"Accept": 5, "CommitOrders": 5, "Notes": 5, "ShowsNotes": 5},
+    StackDeployRequest: {
+        "Accept": 5,
+        "CommitOrders": 5,
+        "Notes": 5,
+        "ShowsNotes": 5,
+        "Environment": 5,
+        "DataFrom": 5,
+    },
     SavedContent: {"replaced_ns": 4},
     StackRevision: {
+        "environment": 5,
         "step": 4,
         "next_steps": 4,
         "confinement": 4,

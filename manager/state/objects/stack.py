@@ -13,6 +13,7 @@ from manager.state.objects.service import ImageCheck
 from skep.api.types.access import Entitlement
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.environments import StackEnvironment
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import (
     DeployPhase,
@@ -132,6 +133,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     failed_tasks:  some of those tasks, with their last output.
     defaults:  the release whose default settings now apply to the stack, even if the deploy fails.
     project:   client-supplied metadata about the stack's files; also kept if the deploy fails.
+    environment:  the environment that the stack runs; also kept if the deploy fails.
     step:      the step that the deploy is in, or ended in; None for a single-step deploy, and
                before the first step of a multi-step deploy.
     judges_release:  a rollout waits, and fails, for the other services of the deploy.
@@ -193,6 +195,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     shown_notes: list[str] = field(default_factory=list)
     changed_databases: list[str] = field(default_factory=list)
     keeps_credentials: bool | None = None
+    environment: StackEnvironment | None = None
 
     @property
     def is_watched(self) -> bool:

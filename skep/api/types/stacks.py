@@ -9,6 +9,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
+from skep.api.types.environments import StackEnvironment
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.plan_notes import PlanNote
@@ -124,6 +125,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     CommitOrders: the checkout's `CommitOrder` relative to a deployed commit, by that commit.
     Notes: the client's notes on the files. The response has them too, before the managers' notes.
     ShowsNotes: the client prints the response's new notes, so later plans need not repeat them.
+    Environment: the environment of the compose file that Spec describes.
+    DataFrom: the stack whose data fills the new volumes, before their first use.
     """
 
     Spec: StackSpec
@@ -144,6 +147,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     CommitOrders: dict[str, str] = field(default_factory=dict)
     Notes: list[PlanNote] = field(default_factory=list)
     ShowsNotes: bool = False
+    Environment: StackEnvironment | None = None
+    DataFrom: str = ""
 
 
 class StackSettings(Struct, frozen=True, kw_only=True):
@@ -153,6 +158,7 @@ class StackSettings(Struct, frozen=True, kw_only=True):
     IsNew: bool = False
     DeployedCommit: str = ""
     Project: StackProject = field(default_factory=StackProject)
+    Environment: StackEnvironment | None = None
 
 
 class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
