@@ -20,6 +20,7 @@ from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
+from manager.stacks.environments import enter_environment
 from manager.stacks.hidden_files import report_hidden_files
 from manager.stacks.image_volumes import mount_image_volumes
 from manager.stacks.renames import stop_renamed_services
@@ -61,6 +62,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     Objects that are not in the spec are marked for pruning, but not removed yet.
     """
     spec = request.Spec
+    enter_environment(changeset, request)
     if request.Defaults is not None:
         check_stack_defaults(request.Defaults, changeset.tx.schema)
     if (request.Replace or request.SkipCanary) and changeset.tx.schema < HOTFIXES.schema:
@@ -123,7 +125,6 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     """
     spec = request.Spec
     changeset.restores_secrets = request.RestoreSecrets
-    changeset.environment = request.Environment or changeset.environment
     if request.Project is not None and changeset.defaults.includes(COMPOSE_SERVICES):
         check_project(request.Project)
         changeset.project = request.Project

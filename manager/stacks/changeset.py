@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from manager.rollouts.collector import RolloutCollector
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
+from manager.state.objects.preview import Preview
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions
 from skep.api.errors import SkepError, strip_rpc_prefix
@@ -74,6 +75,7 @@ class Changeset:
     defaults: StackDefaults = field(init=False)
     project: StackProject | None = field(init=False)
     environment: StackEnvironment | None = field(init=False)
+    preview: Preview | None = field(init=False)
     steps: list[DeployStep] = field(default_factory=list)
     target: StackSnapshot | None = None
     cause: str = ""
@@ -88,6 +90,7 @@ class Changeset:
         latest = find_latest(self.tx, self.stack)
         self.project = None if latest is None else latest.project
         self.environment = None if latest is None else latest.environment
+        self.preview = None if latest is None else latest.preview
         revisions = reversed(list_revisions(self.tx, self.stack))
         self.base_number = next((r.number for r in revisions if r.state is DeployState.DEPLOYED), 0)
 

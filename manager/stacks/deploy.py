@@ -32,6 +32,7 @@ from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.new_credentials import record_choice
 from manager.stacks.core.plan_notes import iter_plan_notes
 from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
+from manager.stacks.environments import record_environment
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.hazards import add_deploy_hazards, require_acceptance
 from manager.stacks.image_volumes import warn_of_unfetched_mounts
@@ -237,6 +238,7 @@ async def deploy_stack(
         response = commit_changes(
             changeset, baseline, _summarize(changeset.changes), request.Deadline
         )
+        record_environment(changeset)
         if request.RestoreSecrets is False:
             record_choice(tx, stack, restores_secrets=False)
         response = replace(

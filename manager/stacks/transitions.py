@@ -90,6 +90,7 @@ def start_revision(
         defaults=changeset.defaults,
         project=changeset.project,
         environment=changeset.environment,
+        preview=changeset.preview,
         next_steps=changeset.steps,
         changed_databases=changeset.changed_databases,
     )

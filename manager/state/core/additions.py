@@ -89,6 +89,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     SavedContent: {"replaced_ns": 4},
     StackRevision: {
         "environment": 5,
+        "preview": 5,
         "step": 4,
         "next_steps": 4,
         "confinement": 4,

@@ -9,6 +9,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.state.objects.meta import StoredObject
+from manager.state.objects.preview import Preview
 from manager.state.objects.service import ImageCheck
 from skep.api.types.access import Entitlement
 from skep.api.types.assignments import Confinement
@@ -134,6 +135,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     defaults:  the release whose default settings now apply to the stack, even if the deploy fails.
     project:   client-supplied metadata about the stack's files; also kept if the deploy fails.
     environment:  the environment that the stack runs; also kept if the deploy fails.
+    preview:   set if the stack expires; only that of the newest revision is current.
     step:      the step that the deploy is in, or ended in; None for a single-step deploy, and
                before the first step of a multi-step deploy.
     judges_release:  a rollout waits, and fails, for the other services of the deploy.
@@ -196,6 +198,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     changed_databases: list[str] = field(default_factory=list)
     keeps_credentials: bool | None = None
     environment: StackEnvironment | None = None
+    preview: Preview | None = None
 
     @property
     def is_watched(self) -> bool:

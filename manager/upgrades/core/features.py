@@ -114,6 +114,7 @@ REVISION_NOTES: Final = Feature(
 IMMEDIATE_ROLLBACKS: Final = Feature(
     name="immediate rollbacks", schema=4, stack_fields=("Immediate",)
 )
+ENVIRONMENTS: Final = Feature(name="environments", schema=5, stack_fields=("Environment",))
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 _KEPT_SECRETS: Final = Feature(name="rollbacks of services that keep secrets", schema=4)
 _NEWER_SPELLINGS: Final = Feature(name="newer spellings of switches and durations", schema=4)
@@ -176,6 +177,7 @@ FEATURES: Final = (
     _KEPT_SECRETS,
     _NEWER_SPELLINGS,
     REVISION_NOTES,
+    ENVIRONMENTS,
     HOTFIXES,
     Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=map_volume_labels),
     Feature(name=BACKUPS.name, schema=4, label=BACKUPS.prefix, is_used=map_mount_backup_labels),
