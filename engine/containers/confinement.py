@@ -41,7 +41,7 @@ def confine(env: ContainersEnv, record: ContainerRecord, scope: AccessScope) -> 
         return record
     host_config = record.host_config
     has_bridge = env.settings.current.bridge != NO_BRIDGE
-    bridge = scope.stacks[0] + BRIDGE_SUFFIX if has_bridge else "none"
+    bridge = scope.first_stack + BRIDGE_SUFFIX if has_bridge else "none"
     links = [f"{target}:{alias}" for target, alias in parse_links(host_config)]
     endpoints = {}
     for name, settings in record.requested_endpoints.items():
@@ -135,7 +135,7 @@ def drop_compose_alias(
 ) -> EndpointSettings:
     """Drop Compose's implicit service alias, such as `db` for `web-db-1`, on a shared network."""
     network = env.networks.store.find(ref)
-    is_shared = ref in scope.Networks if network is None else network.stack not in scope.stacks
+    is_shared = ref in scope.Networks if network is None else not scope.owns(network.stack)
     service_name = (record.config.Labels or {}).get(_COMPOSE_SERVICE_LABEL)
     if not is_shared or not settings.Aliases:
         return settings

@@ -30,7 +30,7 @@ async def assign_bridges(env: ContainersEnv) -> None:
         if scopes is None or network is None:
             continue
         if scope := _choose_scope(env, scopes, network):
-            owner, scope_name = scope.stacks[0], scope.Name
+            owner, scope_name = scope.first_stack, scope.Name
         elif network.access_scope:
             owner, scope_name = "", network.access_scope
         else:
@@ -66,7 +66,7 @@ def _choose_scope(
         current = scopes.by_name.get(network.access_scope)
     else:  # just created, or by release 0.3.0, for any stack of the scope
         current = scopes.by_stack.get(network.owner) if named else None
-    if named is None or named is current or (current and named.stacks[0] != stack):
+    if named is None or named is current or (current and named.first_stack != stack):
         return current
     return current if _has_foreign_container(env, network, named) else named
 
@@ -79,5 +79,5 @@ def _has_foreign_container(env: ContainersEnv, network: NetworkRecord, scope: Ac
     return any(
         record.id in attached or (network.name in record.requested_endpoints and not record.is_task)
         for record in env.store.unfiltered.all()
-        if record.stack and record.stack not in scope.stacks
+        if record.stack and not scope.owns(record.stack)
     )

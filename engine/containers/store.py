@@ -14,6 +14,7 @@ from engine.core.owners import Stacks
 from engine.ports.records import RecordChange, Records
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
+from skep.api.stack_patterns import expand_entries
 from skep.api.writer_index import WriterIndex
 
 
@@ -69,6 +70,7 @@ class ContainerStore:
         """Return the containers of the given stacks, in no particular order."""
         if stacks is UNRESTRICTED:
             return self.all()
+        stacks = expand_entries(stacks, self._ids_by_stack.keys)
         return [self._by_id[key] for stack in stacks for key in self._ids_by_stack.get(stack, ())]
 
     def find(self, container_id: str) -> ContainerRecord | None:

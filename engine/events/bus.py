@@ -146,7 +146,7 @@ class EventBus:
     def _get_owner(self, stack: str, scope_id: str) -> str:
         """Return the owner of a past event, which does not follow its stack to another scope."""
         scope = self.find_scope(stack)
-        is_inherited = scope and stack in scope.InheritedStacks and scope.identity != scope_id
+        is_inherited = scope and scope.has_inherited(stack) and scope.identity != scope_id
         return _FORMER_OWNER if is_inherited else stack
 
     def subscribe(self, check: EventCheck | Unrestricted) -> EventSubscription:

@@ -8,12 +8,14 @@ from typing import Final
 
 from manager.access.admission.core.impact import list_impact
 from manager.access.admission.core.quota import compute_scope_usage
+from manager.access.admission.core.stack_quota import list_counted_stacks
 from manager.access.admission.core.violations import list_violations
 from manager.access.core.changes import list_changes
 from manager.access.core.delegation import may_manage, with_grant, without_grant
 from manager.access.core.findings import describe_unprotected_nodes
 from manager.access.core.handovers import iter_handovers, iter_kept_snapshots
 from manager.access.core.identities import store_policy, strip_identities
+from manager.access.core.patterns import admit_patterns, iter_older_node_warnings
 from manager.access.core.validate import check_size, validate_policy
 from manager.access.feed import AccessEnv, wait_for_nodes
 from manager.access.oidc.core.users import list_orphaned_users, remove_orphaned_users
@@ -57,7 +59,7 @@ def list_scopes(env: AccessEnv) -> list[ScopeStatus]:
     usages = (
         (scope, compute_scope_usage(view, scope))
         for scope in _require_policy(view).Scopes
-        if rights is UNRESTRICTED or rights.allows("list", "stack", scope.stacks[0])
+        if rights is UNRESTRICTED or rights.allows("list", "stack", scope.first_stack)
     )
     return [
         ScopeStatus(
@@ -66,6 +68,7 @@ def list_scopes(env: AccessEnv) -> list[ScopeStatus]:
             Tasks=usage.tasks,
             NanoCPUs=usage.nano_cpus,
             MemoryBytes=usage.memory_bytes,
+            Stacks=len(list_counted_stacks(view, scope)),
         )
         for scope, usage in usages
     ]
@@ -139,6 +142,7 @@ def _require_policy(state: View | Transaction) -> AccessPolicy:
 
 def _store_policy(tx: Transaction, policy: AccessPolicy) -> None:
     previous = get_access_policy(tx)
+    admit_patterns(tx, policy)
     store_policy(tx, policy, new_object_id)
     if previous is None or previous.Providers != policy.Providers:
         remove_orphaned_users(tx, policy)
@@ -148,6 +152,7 @@ def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:
     warnings = [
         *filter(None, [describe_unprotected_nodes(view)]),
         *_list_subject_warnings(view, policy.Grants),
+        *iter_older_node_warnings(view, policy),
         *iter_kept_snapshots(view, policy),
         *list_violations(view, policy),
         *list_impact(view, policy),

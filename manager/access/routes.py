@@ -106,7 +106,7 @@ def _annotate_grant(request: Request, grant: Grant) -> None:
     annotate(
         request.scope,
         name=grant.User or grant.Group,
-        stack=scope.stacks[0] if scope else "",
+        stack=scope.first_stack if scope else "",
         role=grant.Role,
         scope_name=grant.Scope,
         entitlements=list(map(str, grant.Entitlements)),

@@ -17,6 +17,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, annotate_objects
+from skep.api.stack_patterns import covers_stack
 from skep.api.types.kept_logs import MAX_LISTED, KeptLogSelector, KeptLogSummary
 
 router = APIRouter()
@@ -81,6 +82,6 @@ def _list_audited(
         stack = get_owner(rows.get(ref) or rows.find(name=ref))
         if not stack and env.rights is not UNRESTRICTED:  # the service may have been removed
             stack = env.rights.scopes.find_reserving_stack(ref)
-        is_reached = permitted.is_unrestricted or stack in permitted.scopes
+        is_reached = permitted.is_unrestricted or covers_stack(permitted.scopes, stack)
         by_stack.setdefault(stack if is_reached else "", []).append(ref)
     return [AuditedObject(",".join(refs), stack) for stack, refs in by_stack.items()]

@@ -26,7 +26,10 @@ async def check_registry(domain: str, rights: Rights | None, scopes: Sequence[Ac
 
     Errors:  PermissionDenied.
     """
-    entitlement, stacks = Entitlement.DAEMON_REQUESTS, ["", *(scope.stacks[0] for scope in scopes)]
+    entitlement, stacks = (
+        Entitlement.DAEMON_REQUESTS,
+        ["", *(scope.first_stack for scope in scopes)],
+    )
     if domain == DEFAULT_DOMAIN or any(lists_registry(scope, domain) for scope in scopes):
         return
     if rights is not None and any(rights.is_entitled(entitlement, stack) for stack in stacks):

@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from skep.api.stack_patterns import StackMap
 from skep.api.types.access import get_scope_name
 from skep.api.types.kept_logs import KeptLogSelector, matches_task_ref
 
@@ -67,6 +68,6 @@ def _is_in_scope(log: TaskLog, selector: KeptLogSelector, *, has_service: bool) 
 
     A log from before its stack had a scope goes with its service, for as long as that exists.
     """
-    scope = selector.scopes.get(log.owner)
+    scope = StackMap(selector.scopes).get(log.owner)
     is_same = scope in (log.scope, get_scope_name(log.scope))
     return scope is not None and (is_same or (not log.scope and has_service))

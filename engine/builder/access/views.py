@@ -25,7 +25,7 @@ def restrict_builds(env: BuildEnv, rights: Rights, verb: Action) -> BuildEnv:
     stacks = (
         [""]
         if scope_names is UNRESTRICTED
-        else [rights.scopes.by_name[name].stacks[0] for name in sorted(scope_names)]
+        else [rights.scopes.by_name[name].first_stack for name in sorted(scope_names)]
     )
     if not stacks:
         raise MissingRight(rights.user, verb, "build", "in any scope")

@@ -40,7 +40,7 @@ class ImageAccess:
     def stack(self) -> str:
         """The stack to which events are attributed; "" unless exactly one scope is allowed."""
         scopes = [] if self.scope_names is UNRESTRICTED else self._list_scopes()
-        return scopes[0].stacks[0] if len(scopes) == 1 else ""
+        return scopes[0].first_stack if len(scopes) == 1 else ""
 
     @property
     def own_namespaces(self) -> frozenset[str]:
@@ -78,7 +78,7 @@ class ImageAccess:
             )
         scope = self._find_scope(reference)
         if scope is not None:
-            self.rights.require("create", "image", scope.stacks[0])
+            self.rights.require("create", "image", scope.first_stack)
         elif not self._is_entitled(self.rights, Entitlement.ALL_IMAGES):
             raise PermissionDenied(
                 f"{self.rights.user} lacks the entitlement '{Entitlement.ALL_IMAGES}', which "
@@ -125,5 +125,5 @@ class ImageAccess:
         if self.scope_names is UNRESTRICTED:
             return rights.is_entitled(entitlement, "")
         return any(
-            rights.is_entitled(entitlement, scope.stacks[0]) for scope in self._list_scopes()
+            rights.is_entitled(entitlement, scope.first_stack) for scope in self._list_scopes()
         )

@@ -17,6 +17,7 @@ from manager.access.admission.core.services import (
     choose_confinement,
     require_existing_entitlements,
 )
+from manager.access.admission.core.stack_quota import check_stack_quotas
 from manager.orchestrator.claims.core.consumers import (
     get_service_consumer,
     list_claim_services,
@@ -75,6 +76,7 @@ def _admit(review: Review) -> None:
         for old, new in review.changes.get(kind, {}).values():
             rule(review, old, new)
     if not review.is_undo:
+        check_stack_quotas(review)
         check_quotas(review)
 
 

@@ -99,7 +99,7 @@ def _check_socket_labels(
             raise SOCKET_SCOPE.error(f"no access policy has the scope {socket.scope}")
     elif stack == "":
         raise SOCKET_SCOPE.error(limited_socket.NO_STACK_MESSAGE)
-    elif stack and policy and all(stack not in scope.stacks for scope in scopes):
+    elif stack and policy and not any(scope.owns(stack) for scope in scopes):
         raise SOCKET_SCOPE.error(
             f"the stack {stack} is in no scope: add it to one, name a scope, or write *",
         )

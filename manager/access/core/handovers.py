@@ -48,7 +48,7 @@ def _iter_arrivals(view: View, policy: AccessPolicy) -> Iterator[tuple[str, Acce
 
 def _keeps_snapshots(view: View, stack: str) -> bool:
     """Return whether a stack has or had a scope, which keeps its snapshots."""
-    had_scope = any(former.stack == stack for former in get_access_settings(view).former_scopes)
+    had_scope = any(former.covers(stack) for former in get_access_settings(view).former_scopes)
     return has_scope_identities(view) and (had_scope or find_stack_scope(view, stack) is not None)
 
 

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from msgspec.structs import replace
 
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import NO_SCOPE, AccessSettings, FormerScope
+from manager.state.objects.owners import get_owner
 from manager.state.queries.data_owners import (
     find_scope_at,
     get_access_settings,
     has_scope_identities,
 )
 from skep.api.access.grants import NO_POLICY
+from skep.api.stack_patterns import StackMap, covers_stack, is_stack_pattern
 from skep.api.types.access import AccessPolicy
 from skep.api.types.volume_operations import VolumeOperationKind
 
@@ -48,28 +50,50 @@ def _add_identities(
         replace(scope, ID=ids[scope.Name] if scope.Name in ids else f"{scope.Name}@{new_id()[:12]}")
         for scope in (new.policy or NO_POLICY).Scopes
     ]
-    before = {former.stack: NO_SCOPE for former in old.former_scopes} | _map_scope_ids(old.policy)
-    after = _map_scope_ids(AccessPolicy(Scopes=scopes))
-    formers = old.former_scopes + [
-        FormerScope(
-            stack=stack, scope_id=scope_id, until_ns=tx.now_ns, until_index=tx.pending_version
-        )
-        for stack, scope_id in before.items()
-        if scope_id != after.get(stack, NO_SCOPE)
-    ]
+    formers = [*old.former_scopes, *_iter_departures(tx, old, AccessPolicy(Scopes=scopes))]
     inherited = {former.stack for former in formers}
-    scopes = [replace(s, InheritedStacks=sorted(inherited.intersection(s.stacks))) for s in scopes]
+    patterns = [former for former in formers if is_stack_pattern(former.stack)]
+
+    def is_inherited(entry: str) -> bool:
+        return entry in inherited or any(former.covers(entry) for former in patterns)
+
+    scopes = [replace(s, InheritedStacks=sorted(filter(is_inherited, s.stacks))) for s in scopes]
     policy = None if new.policy is None else replace(new.policy, Scopes=scopes)
     return replace(new, policy=policy, former_scopes=formers)
 
 
-def _map_scope_ids(policy: AccessPolicy | None) -> dict[str, str]:
-    return {stack: s.identity for s in (policy or NO_POLICY).Scopes for stack in s.stacks}
+def _iter_departures(
+    tx: Transaction, old: AccessSettings, policy: AccessPolicy
+) -> Iterator[FormerScope]:
+    """Yield a record for each name or pattern whose stacks change scopes.
+
+    A named stack's first scope gets its past, so that change needs no record. A pattern gets none.
+    """
+    before, after = _map_scope_ids(old.policy), _map_scope_ids(policy)
+    recorded = dict.fromkeys(former.stack for former in old.former_scopes)
+    exceptions = (entry for former in old.former_scopes for entry in former.exceptions)
+    entries = dict.fromkeys([*recorded, *exceptions, *before, *after])
+    for entry in entries:
+        scope_id, is_pattern = before.get(entry, NO_SCOPE), is_stack_pattern(entry)
+        has_past = is_pattern or entry in before or covers_stack(recorded, entry)
+        if has_past and scope_id != after.get(entry, NO_SCOPE):
+            others = entries.keys() - {entry} if is_pattern else ()
+            yield FormerScope(
+                stack=entry,
+                scope_id=scope_id,
+                until_ns=tx.now_ns,
+                until_index=tx.pending_version,
+                exceptions=tuple(sorted(e for e in others if covers_stack([entry], e))),
+            )
+
+
+def _map_scope_ids(policy: AccessPolicy | None) -> StackMap[str]:
+    return StackMap({e: s.identity for s in (policy or NO_POLICY).Scopes for e in s.stacks})
 
 
 def _leave_records(tx: Transaction, former: FormerScope, scope_id: str) -> None:
     """Hide a stack's backups and operations from its new scope, unless it has made them."""
-    for record in [record for record in tx.volume_backups if record.owner == former.stack]:
+    for record in [record for record in tx.volume_backups if former.covers(record.owner)]:
         if record.former_scope_id == scope_id:
             tx.volume_backups.update(replace(record, former_scope_id=""))
         elif record.last_good is None:
@@ -77,15 +101,15 @@ def _leave_records(tx: Transaction, former: FormerScope, scope_id: str) -> None:
         elif not record.former_scope_id:
             maker_id = former.scope_id
             if maker_id == NO_SCOPE:
-                maker_id = find_scope_at(tx, former.stack, record.last_good.time_ns)
+                maker_id = find_scope_at(tx, record.owner, record.last_good.time_ns)
             tx.volume_backups.update(
                 replace(record, former_scope_id=maker_id, schedule="", scheduled_ns=0, failure=None)
             )
-    for operation in tx.volume_operations.by(owner=former.stack):
+    for operation in [o for o in tx.volume_operations if former.covers(get_owner(o))]:
         left = replace(operation, former_scope_id=former.scope_id)
         if not operation.is_active or operation.is_backed_up:
             tx.volume_operations.update(left)
         elif operation.kind in (VolumeOperationKind.BACKUP, VolumeOperationKind.TRIAL):
             # Its snapshots stay with the former scope, so its result must not count for the new.
-            notes = [*left.notes, f"the stack {former.stack} has changed scopes"]
+            notes = [*left.notes, f"the stack {operation.owner} has changed scopes"]
             tx.volume_operations.update(replace(left, is_cancelled=True, notes=notes))

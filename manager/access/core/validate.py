@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from manager.access.admission.core.limits import check_scope_limits
+from manager.access.core.patterns import validate_patterns
 from manager.access.logins.core.users import validate_name
 from manager.access.oidc.core.providers import validate_provider
 from skep.api.access.fields.mounts import check_host_paths
@@ -17,8 +18,8 @@ from skep.api.access.identity import ANONYMOUS_USER, CERTIFICATE_PREFIX, UNIX_PR
 from skep.api.access.repositories import check_pattern
 from skep.api.access.review import check_choice, list_verbs
 from skep.api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
-from skep.api.access.scopes import MAX_STACK_NAME_LENGTH
 from skep.api.errors import InvalidArgument
+from skep.api.stack_patterns import MAX_STACK_NAME_LENGTH, is_stack_pattern
 from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 
 MAX_POLICY_BYTES: Final = 1 << 20
@@ -31,7 +32,9 @@ def validate_policy(policy: AccessPolicy) -> None:
     """Check a whole policy. Errors: InvalidArgument, which names the faulty entry."""
     check_size(policy)
     _check_names("scope", (scope.Name for scope in policy.Scopes))
-    _check_names("stack", (stack for scope in policy.Scopes for stack in scope.stacks))
+    entries = (entry for scope in policy.Scopes for entry in scope.stacks)
+    _check_names("stack", (entry for entry in entries if not is_stack_pattern(entry)))
+    validate_patterns(policy.Scopes)
     _check_names("role", (role.Name for role in (*BUILT_IN_ROLES, *policy.Roles)))
     _check_names("provider", (provider.Name for provider in policy.Providers))
     for scope in policy.Scopes:
@@ -92,7 +95,7 @@ def _check_names(noun: str, names: Iterable[str]) -> None:
         if not _NAME.fullmatch(name):
             raise InvalidArgument(
                 f"invalid {noun} name {name[:80]!r}: use up to {MAX_STACK_NAME_LENGTH} letters, "
-                "digits, dots, hyphens and underscores, and no patterns"
+                "digits, dots, hyphens and underscores"
             )
         if name.lower() in seen:
             is_built_in = noun == "role" and any(r.Name == name.lower() for r in BUILT_IN_ROLES)

@@ -43,10 +43,11 @@ from manager.state.objects.owners import get_owner
 from manager.state.queries.secret_versions import VERSION_OF_LABEL
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.stack_patterns import covers_stack, expand_entries
 from skep.api.types.access import AccessScope
 
 Stacks = Collection[str] | Unrestricted
-"""A set of stack names, or `UNRESTRICTED` for all stacks."""
+"""A set of stack names and patterns, or `UNRESTRICTED` for all stacks."""
 
 _COMMON_KINDS: Final = frozenset(
     table.kind for table in (CLUSTERS, NODES, ACCESS_SETTINGS, SIGNING_KEYS)
@@ -141,9 +142,11 @@ class ScopedView(View):
     def _is_visible(self, table: Table[Any], stacks: Collection[str], item: Any) -> bool:
         if table.kind in _SERVICE_CHILD_KINDS or table is ROLLOUTS:
             service_id = item.id if table is ROLLOUTS else item.service_id
-            return get_owner(self._unfiltered.services.get(service_id)) in stacks
+            return covers_stack(stacks, get_owner(self._unfiltered.services.get(service_id)))
         owner = get_owner(item)
-        return owner in stacks if owner else item.id in self._get_shared_ids(table, stacks)
+        if owner:
+            return covers_stack(stacks, owner)
+        return item.id in self._get_shared_ids(table, stacks)
 
     def _list_ids(self, table: Table[Any], stacks: Collection[str]) -> set[str]:
         source = self._state.tables[table.kind]
@@ -154,7 +157,8 @@ class ScopedView(View):
             indexes = ("service", "one_off") if table is TASKS else ("service",)
             return {id_ for key in service_ids for i in indexes for id_ in source.ids(i, key)}
         index = "owner" if "owner" in table.indexes else "stack"
-        ids = {id_ for stack in stacks for id_ in source.ids(index, stack)}
+        owners = expand_entries(stacks, partial(source.list_keys, index))
+        ids = {id_ for owner in owners for id_ in source.ids(index, owner)}
         return ids | self._get_shared_ids(table, stacks)
 
     def _get_shared_ids(self, table: Table[Any], stacks: Collection[str]) -> set[str]:
@@ -169,7 +173,7 @@ class ScopedView(View):
         return {
             item.id
             for scope in self._scopes
-            if scope.stacks[0] in stacks
+            if covers_stack(stacks, scope.first_stack)
             for name in list_shared_names(scope, table.kind)
             for item in (*rows.by(name=name), *rows.by(label=f"{VERSION_OF_LABEL}={name}"))
             if not get_owner(item)

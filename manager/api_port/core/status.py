@@ -94,7 +94,7 @@ def _list_usable_nodes(view: View, rights: Rights | Unrestricted) -> Iterator[No
     policy = get_access_policy(view)
     if rights is UNRESTRICTED or policy is None or rights.allows("list", "container", ""):
         return iter(view.nodes.scan())
-    scopes = [s for s in policy.Scopes if rights.allows("list", "container", s.stacks[0])]
+    scopes = [s for s in policy.Scopes if rights.allows("list", "container", s.first_stack)]
     return (
         node
         for node in view.nodes.scan()

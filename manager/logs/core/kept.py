@@ -15,6 +15,7 @@ from manager.state.queries.stacks import list_services
 from skep.api.access.operation import Action, Resource
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.stack_patterns import covers_stack
 from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.nodes import has_engine
 
@@ -47,7 +48,7 @@ def narrow_selector(
         for service in (list_services(view, stack) if stack else view.services)
         if not refs or service.id in refs or service.spec.Name in refs
         # Outside a stack, the ids only admit the logs from before their stack had a scope.
-        if stack or get_owner(service) in permitted.scopes
+        if stack or covers_stack(permitted.scopes, get_owner(service))
     )
     return replace(permitted, service_ids=service_ids, stack=stack, services=refs, task=task)
 

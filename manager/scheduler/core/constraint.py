@@ -15,6 +15,7 @@ from ipaddress import ip_address, ip_network
 from msgspec import Struct
 
 from manager.state.objects.node import Node
+from manager.state.queries.node_release import has_engine_0_5
 from skep.api.cluster_errors import InvalidSpec
 
 NODE_LABELS = "node.labels."
@@ -37,6 +38,10 @@ class Constraint(Struct, frozen=True):
     key: str
     operator: Operator
     value: str
+
+
+KNOWS_STACK_PATTERNS = Constraint("knows stack patterns", Operator.EQUAL, "true")
+"""Excludes the nodes before 0.5.0. No user can write its key."""
 
 
 def parse_constraints(texts: Iterable[str]) -> list[Constraint]:
@@ -72,6 +77,8 @@ def get_node_label(node: Node, descriptor: str) -> str:
 
 
 def _matches(constraint: Constraint, node: Node) -> bool:
+    if constraint is KNOWS_STACK_PATTERNS:
+        return has_engine_0_5(node)
     key = constraint.key.lower()
     if key == "node.ip":
         return _matches_address(constraint, node.status.Addr)

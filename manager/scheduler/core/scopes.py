@@ -8,7 +8,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.scheduler.core.constraint import Constraint, is_met, parse_constraints
+from manager.scheduler.core.constraint import (
+    KNOWS_STACK_PATTERNS,
+    Constraint,
+    is_met,
+    parse_constraints,
+)
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
@@ -23,7 +28,11 @@ _WORKERS: Final = "node.role != manager"
 
 def list_scope_constraints(scope: AccessScope | None) -> tuple[Constraint, ...]:
     """Return a scope's `Nodes` and `Managers` as placement constraints."""
-    return () if scope is None else _parse(*scope.Nodes, *(() if scope.Managers else (_WORKERS,)))
+    if scope is None:
+        return ()
+    constraints = _parse(*scope.Nodes, *(() if scope.Managers else (_WORKERS,)))
+    # An older node would find such a stack in no scope, and run its tasks without any limit.
+    return (*constraints, KNOWS_STACK_PATTERNS) if scope.has_patterns else constraints
 
 
 def may_run_on(scope: AccessScope, node: Node) -> bool:

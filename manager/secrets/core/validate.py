@@ -114,7 +114,7 @@ def check_relabelling(view: View, stored: Secret | Config, spec: SecretSpec | Co
 
 def _check_scope(state: View | Transaction, version: Secret | Config, stack: str) -> None:
     scope = find_scope(state, version)
-    if scope is not None and stack not in scope.stacks:
+    if scope is not None and not scope.owns(stack):
         kind, owner = get_kind_name(version), get_owner(version)
         raise Conflict(
             f"{kind} {version.spec.Name} belongs to the stack {owner}, whose users could read a "

@@ -27,7 +27,7 @@ from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
-from skep.api.types.access import AccessScope
+from skep.api.types.access import AccessScope, Quota
 from skep.api.types.stacks import StackDeployRequest
 from skep.api.types.tasks import TaskStatus
 from skep.api.types.volume_steps import Snapshot
@@ -135,6 +135,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5, "is_takeover": 5, "group": 5},
     RestoredVolume: {"node_id": 5, "standby": 5},
     AccessSettings: {"former_scopes": 5, "handovers": 5},
+    Quota: {"Stacks": 5},
     AccessScope: {"ID": 5, "InheritedStacks": 5},
     Claim: {
         "source": 4,

@@ -48,6 +48,13 @@ class TableDraft(Generic[T]):
         ids = self._base.intersect(keys)
         return self._overlay.merge_ids(keys, ids) if self._writes else ids
 
+    def list_keys(self, index: str) -> list[str]:
+        """Return the sorted keys of an index that match at least one object."""
+        keys = self._base.list_keys(index)
+        if not self._writes:
+            return keys
+        return sorted(key for key in self._overlay.merge_keys(index, keys) if self.ids(index, key))
+
     def all(self) -> Iterable[T]:
         """Return all objects, in no particular order."""
         return self._overlay.merge_objects(self._base.all()) if self._writes else self._base.all()

@@ -235,6 +235,10 @@ class Transaction:
         """The schema version that written objects must conform to."""
         return self._draft.base.schema
 
+    def list_keys(self, table: Table[T], index: str) -> list[str]:
+        """Return the sorted keys of an index that match at least one object."""
+        return self._draft.table(table).list_keys(index)
+
     def raise_schema(self, schema: int) -> None:
         """Write this entry and all later ones in a newer schema, which all managers can read."""
         self._draft.schema = max(self._draft.schema, schema)

@@ -7,6 +7,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
+from skep.api.stack_patterns import find_entry, is_stack_pattern
 from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 
 ACCESS_SETTINGS_ID: Final = "access"
@@ -23,12 +24,22 @@ NO_SCOPE: Final = "-"
 
 
 class FormerScope(Struct, frozen=True, kw_only=True):
-    """A scope that a stack has left, at the time `until_ns` and after log entry `until_index`."""
+    """A scope that a stack has left, at the time `until_ns` and after log entry `until_index`.
+
+    If `stack` is a pattern, `exceptions` are the narrower entries, which have their own history.
+    """
 
     stack: str
     scope_id: str
     until_ns: int
     until_index: int
+    exceptions: tuple[str, ...] = ()
+
+    def covers(self, stack: str) -> bool:
+        """Return whether this is the past of a stack."""
+        if not is_stack_pattern(self.stack):
+            return stack == self.stack
+        return find_entry((self.stack, *self.exceptions), stack) == self.stack
 
 
 class SnapshotHandover(Struct, frozen=True, kw_only=True):

@@ -5,6 +5,8 @@ A stack's name can pass to another scope, so this data belongs to the identity o
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -12,6 +14,7 @@ from manager.state.objects.access import ACCESS_SETTINGS_ID, NO_SCOPE, AccessSet
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.volume_ids import is_same_volume
 from manager.state.refs import get_cluster
+from skep.api.stack_patterns import StackMap
 from skep.api.types.volume_steps import Snapshot
 from skep.process.times import from_api_time
 
@@ -41,7 +44,7 @@ def get_scope_tag(state: View | Transaction, stack: str) -> str:
 def find_scope_at(state: View | Transaction, stack: str, time_ns: int) -> str:
     """Return the identity of a stack's scope at a time. Its first scope gets all earlier data."""
     formers = get_access_settings(state).former_scopes
-    scope_ids = (f.scope_id for f in formers if f.stack == stack and time_ns <= f.until_ns)
+    scope_ids = (f.scope_id for f in formers if time_ns <= f.until_ns and f.covers(stack))
     return next(scope_ids, "") or get_scope_id(state, stack)
 
 
@@ -75,6 +78,10 @@ def is_snapshot_of(state: View | Transaction, snapshot: Snapshot, stack: str) ->
     )
 
 
-def map_inherited_indexes(state: View | Transaction) -> dict[str, int]:
+def map_inherited_indexes(state: View | Transaction) -> Mapping[str, int]:
     """Return, for each stack that has changed scopes, the last log entry before the change."""
-    return {former.stack: former.until_index for former in get_access_settings(state).former_scopes}
+    indexes: dict[str, int] = {}
+    for former in get_access_settings(state).former_scopes:
+        indexes |= {entry: StackMap(indexes).get(entry, -1) for entry in former.exceptions}
+        indexes[former.stack] = former.until_index
+    return StackMap(indexes)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from manager.state.core.query import View
+from manager.state.core.table_types import T, Table
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.objects.network import Network
@@ -16,6 +17,7 @@ from manager.state.objects.service import Service
 from skep.api.access.fields.references import may_reference
 from skep.api.access.image_namespaces import CLUSTER_NAMESPACE, get_namespace
 from skep.api.access.scopes import ScopeIndex, build_implied_scope
+from skep.api.stack_patterns import expand_entries
 from skep.api.types.access import AccessPolicy, AccessScope
 from skep.api.types.assignments import Confinement
 
@@ -54,6 +56,13 @@ def find_stack_scope(state: View | Transaction, stack: str) -> AccessScope | Non
     return None if scopes is None else scopes.by_stack.get(stack)
 
 
+def list_scope_objects(state: View | Transaction, table: Table[T], scope: AccessScope) -> list[T]:
+    """Return the objects of a table that a scope's stacks own."""
+    index = "owner" if "owner" in table.indexes else "stack"
+    stacks = expand_entries(scope.stacks, lambda: state.list_keys(table, index))
+    return [item for stack in stacks for item in state.rows(table).by(**{index: stack})]
+
+
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
     """Return whether `stack` may mount a volume that belongs to the stack `owner`.
 
@@ -66,7 +75,7 @@ def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: st
     scope, other = scopes.by_stack.get(stack), scopes.by_stack.get(owner)
     if scope is not None or other is None:
         return may_reference(scopes, stack, "volume", volume, owner)
-    return volume in other.Volumes or scopes.find_reserving_stack(volume) in other.stacks
+    return volume in other.Volumes or other.owns(scopes.find_reserving_stack(volume))
 
 
 def has_volume_access(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:

@@ -106,6 +106,7 @@ ROUTE_FEATURES: Final = {
 IDENTITY: Final = ROUTE_FEATURES[IDENTITY_ROUTES]
 NODE_LOCAL_DRIVERS: Final = Feature(name="swarm networks other than overlays", schema=3)
 COMPATIBILITY_LEVELS: Final = ROUTE_FEATURES[COMPATIBILITY_ROUTES]
+STACK_PATTERNS: Final = Feature(name="patterns and quotas of stacks", schema=5)
 STACK_DEFAULTS: Final = Feature(name="the stack defaults of 0.4.0", schema=4)
 HOTFIXES: Final = Feature(name="hotfixes", schema=4, stack_fields=("Replace", "SkipCanary"))
 REVISION_NOTES: Final = Feature(
@@ -161,6 +162,7 @@ FEATURES: Final = (
         is_used=policy.is_global_rollout,
     ),
     STACK_DEFAULTS,
+    STACK_PATTERNS,
     IMMEDIATE_ROLLBACKS,
     Feature(
         name="comparisons of statuses",

@@ -6,6 +6,7 @@ from skep.api.access.operation import Resource
 from skep.api.access.rights import MissingRight, Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied
+from skep.api.stack_patterns import is_stack_pattern
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 
@@ -22,6 +23,8 @@ def choose_owner(rights: Rights, kind: Resource, name: str, labelled_stack: str)
         or _find_default_stack(rights, kind)
     )
     rights.require("create", kind, stack)
+    if is_stack_pattern(stack) and (scope := rights.get_scope(stack)) and scope.has_patterns:
+        raise PermissionDenied(f"{stack} is a pattern: give the {kind} one of its stacks")
     check_name(rights, kind, name, stack)
     return stack
 
@@ -44,9 +47,10 @@ def _find_default_stack(rights: Rights, kind: Resource) -> str:
         raise MissingRight(rights.user, "create", kind, "in any scope")
     scope = rights.scopes.by_stack[min(stacks)]
     if len(scope.stacks) < len(stacks):
+        example = scope.first_stack if is_stack_pattern(min(stacks)) else min(stacks)
         raise PermissionDenied(
             f"{rights.user} has several scopes, so the {kind} must name its "
-            f"stack: begin its name with the stack's, as in {min(stacks)}_NAME, or add "
-            f"--label {NAMESPACE_LABEL}={min(stacks)}"
+            f"stack: begin its name with the stack's, as in {example}_NAME, or add "
+            f"--label {NAMESPACE_LABEL}={example}"
         )
-    return scope.stacks[0]
+    return scope.first_stack

@@ -131,7 +131,7 @@ class Rights:
         """Return whether the user has a right on the data of the scope with this identity."""
         scope = self.scopes.by_name.get(get_scope_name(scope_id))
         return self.allows(
-            verb, kind, scope.stacks[0] if scope and scope.identity == scope_id else ""
+            verb, kind, scope.first_stack if scope and scope.identity == scope_id else ""
         )
 
     def allows_anywhere(self, verb: Action, kind: Resource) -> bool:
@@ -139,7 +139,10 @@ class Rights:
         return (verb, kind) in self._anywhere
 
     def get_stacks(self, verb: Action, kind: Resource) -> frozenset[str] | Unrestricted:
-        """Return the stacks in which the user has a right; UNRESTRICTED if it is cluster-wide."""
+        """Return the stacks in which the user has a right; UNRESTRICTED if it is cluster-wide.
+
+        The result may hold patterns, so test a stack with `allows` or `covers_stack`.
+        """
         right = (verb, kind)
         if right in self.cluster.rights:
             return UNRESTRICTED

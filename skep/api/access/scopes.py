@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
+from skep.api.stack_patterns import MAX_STACK_NAME_LENGTH, StackMap
 from skep.api.types.access import AccessScope
 
-MAX_STACK_NAME_LENGTH: Final = 63
 _END_OF_PREFIX: Final = re.compile(r"[-_./]|\Z")
 
 
@@ -24,8 +24,10 @@ class ScopeIndex:
 
     def __init__(self, scopes: Iterable[AccessScope]) -> None:
         self.by_name = {scope.Name: scope for scope in scopes}
-        self.by_stack = {stack: scope for scope in self.by_name.values() for stack in scope.stacks}
-        self._stacks_in_lower_case = {stack.lower(): stack for stack in self.by_stack}
+        by_entry = {stack: scope for scope in self.by_name.values() for stack in scope.stacks}
+        has_patterns = any(scope.has_patterns for scope in self.by_name.values())
+        self.by_stack: Mapping[str, AccessScope] = StackMap(by_entry) if has_patterns else by_entry
+        self._stacks_in_lower_case = {stack.lower(): stack for stack in by_entry}
 
     def find_reserving_stack(self, name: str) -> str:
         """Return the stack that an object's name begins with, or "".
@@ -38,5 +40,5 @@ class ScopeIndex:
         ends = [
             match.start() for match in _END_OF_PREFIX.finditer(name[: MAX_STACK_NAME_LENGTH + 1])
         ]
-        stacks = (self._stacks_in_lower_case.get(name[:end]) for end in reversed(ends))
-        return next(filter(None, stacks), "")
+        stacks = (self._stacks_in_lower_case.get(name[:end], name[:end]) for end in reversed(ends))
+        return next((stack for stack in stacks if stack in self.by_stack), "")

@@ -198,7 +198,7 @@ class AuditRecorder:
 
     def _find_scope(self, stack: str) -> AccessScope | None:
         scopes = (self._env.source.get_policy() or AccessPolicy()).Scopes if stack else []
-        return next((scope for scope in scopes if stack in scope.stacks), None)
+        return next((scope for scope in scopes if scope.owns(stack)), None)
 
     def _create_annotations(self, request: AccessRequest) -> AuditAnnotations:
         exchange = Exchange(path=request.path, query=request.query)

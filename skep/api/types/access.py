@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
+from skep.api.stack_patterns import SCOPE_PATTERN_END, covers_stack, find_entry
 from skep.api.types.providers import Provider
 
 
@@ -24,17 +25,19 @@ class Entitlement(StrEnum):
 
 
 class Quota(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Aggregate limits on a scope's tasks; None is unlimited. `Memory` is a size, as in `8g`."""
+    """Limits on a scope's tasks and stacks; None is unlimited. `Memory` is a size, as in `8g`."""
 
     CPUs: float | None = None
     Memory: str | None = None
     Tasks: int | None = None
+    Stacks: int | None = None
 
 
 class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A set of stacks, and the external resources that they may use.
 
-    Stacks:      defaults to the stack with the scope's name. A stack is in at most one scope.
+    Stacks:      names, or patterns such as `shop-pr-*`; by default the stack with the scope's name.
+                 A stack is in at most one scope.
     Nodes:       placement constraints, all of which must hold.
     Managers:    whether the scope's tasks, containers and builds may run on managers.
     Hosts:       host names of the HTTP gateway; `*.DOMAIN` matches subdomains.
@@ -45,8 +48,8 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
                  its stacks.
     Networks, Secrets, Configs, Volumes: the names of unowned objects that the scope may use.
     ID:          `NAME@RANDOM`; "" for a scope that is older than release 0.5.0.
-    InheritedStacks:  the stacks that were in another scope before. Managers set this field and
-                 `ID`, ignore both in requests, and omit both from responses.
+    InheritedStacks:  the patterns, and the stacks that were in another scope before. Managers set
+                 this field and `ID`, ignore both in requests, and omit both from responses.
     """
 
     Name: str
@@ -73,8 +76,27 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def stacks(self) -> list[str]:
-        """The scope's stack names. New objects that specify no stack belong to the first stack."""
+        """The scope's stack names and patterns."""
         return self.Stacks or [self.Name]
+
+    @property
+    def first_stack(self) -> str:
+        """The owner of new objects that specify no stack: `pr-default` for the pattern `pr-*`."""
+        entry = self.stacks[0]
+        return f"{entry[:-1]}default" if entry.endswith(SCOPE_PATTERN_END) else entry
+
+    @property
+    def has_patterns(self) -> bool:
+        """Whether the scope owns stacks by pattern."""
+        return any(entry.endswith(SCOPE_PATTERN_END) for entry in self.Stacks)
+
+    def owns(self, stack: str) -> bool:
+        """Return whether a stack is in the scope."""
+        return covers_stack(self.stacks, stack)
+
+    def has_inherited(self, stack: str) -> bool:
+        """Return whether one of the scope's stacks may have a past that is not the scope's."""
+        return find_entry(self.stacks, stack) in self.InheritedStacks
 
 
 def get_scope_name(identity: str) -> str:
@@ -177,6 +199,7 @@ class ScopeStatus(Struct, frozen=True, kw_only=True):
     Tasks: int
     NanoCPUs: int
     MemoryBytes: int
+    Stacks: int = 0
 
 
 class WhoAmI(Struct, frozen=True, kw_only=True):

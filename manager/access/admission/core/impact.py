@@ -16,11 +16,12 @@ from manager.access.admission.core.violations import list_services
 from manager.reporting.finding import join_names
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
+from manager.state.core.tables import SECRETS
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.local_images import find_local_image
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.scopes import get_access_policy
+from manager.state.queries.scopes import get_access_policy, list_scope_objects
 from manager.state.queries.secret_versions import is_older_version
 from manager.trust.core.checks import parse_image
 from skep.api.access.fields.references import may_reference
@@ -65,9 +66,8 @@ def _iter_image_effects(view: View, old: AccessPolicy, new: AccessPolicy) -> Ite
                         f"{cause} built {name} and no registry has it, nodes reject new tasks "
                         "until the image is built and deployed again"
                     )
-            elif (
-                image.domain == DEFAULT_DOMAIN
-                and old_scopes.find_reserving_stack(name) in scope.stacks
+            elif image.domain == DEFAULT_DOMAIN and scope.owns(
+                old_scopes.find_reserving_stack(name)
             ):
                 yield f"{cause} built {name}, new tasks look for it on Docker Hub instead"
 
@@ -103,7 +103,7 @@ def _iter_volume_effects(rights: Rights, scope: AccessScope, service: Service) -
             continue
         label = ((mount.VolumeOptions or VolumeOptions()).Labels or {}).get(NAMESPACE_LABEL, "")
         owner = label or rights.scopes.find_reserving_stack(name)
-        if owner and owner not in scope.stacks:
+        if owner and not scope.owns(owner):
             yield (
                 f"mounts the volume {mount.Source} of the stack {owner}: nodes reject new tasks "
                 f"unless the scope {scope.Name} lists it in 'volumes'"
@@ -172,7 +172,7 @@ def _describe_right(requirement: Requirement) -> str:
 
 
 def _iter_vault_effects(view: View, scope: AccessScope) -> Iterator[str]:
-    for secret in (s for stack in scope.stacks for s in view.secrets.by(owner=stack)):
+    for secret in list_scope_objects(view, SECRETS, scope):
         source = None if is_older_version(secret) else parse_source(secret.spec)
         if source is not None and list_vault_requirements(source.path, scope):
             yield (

@@ -27,6 +27,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import stable_service
+from manager.state.queries.scopes import list_scope_objects
 from manager.state.queries.specs_in_use import specs_in_use
 from manager.state.queries.task_state import is_active
 from skep.api.cluster_errors import InvalidSpec
@@ -66,7 +67,7 @@ def parse_quota(scope: AccessScope) -> QuotaLimits:
     memory_bytes = None if quota.Memory is None else parse_size(quota.Memory)
     if quota.Memory is not None and (memory_bytes is None or not _is_plausible_size(memory_bytes)):
         raise InvalidSpec(f"the memory quota {quota.Memory[:100]!r} is not a size such as 8g")
-    if (quota.Tasks or 0) < 0 or not 0 <= (quota.CPUs or 0) <= _MAX_CPUS:
+    if min(quota.Tasks or 0, quota.Stacks or 0) < 0 or not 0 <= (quota.CPUs or 0) <= _MAX_CPUS:
         raise InvalidSpec(f"a quota must not be negative, or above {_MAX_CPUS} CPUs")
     nano_cpus = None if quota.CPUs is None else round(quota.CPUs * NANO_CPUS_PER_CPU)
     return QuotaLimits(quota.Tasks, nano_cpus, memory_bytes)
@@ -79,7 +80,7 @@ def _is_plausible_size(memory_bytes: int) -> bool:
 
 def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaUsage:
     """Return the quota usage of a scope's services and their one-off tasks."""
-    services = [service for stack in scope.stacks for service in state.services.by(owner=stack)]
+    services = list_scope_objects(state, SERVICES, scope)
     usages = [_measure_service(state, scope, s, state.rollouts.get(s.id)) for s in services]
     tasks = (task for service in services for task in state.tasks.by(one_off=service.id))
     # A trial restore must not take the room of a deploy.

@@ -13,13 +13,16 @@ from manager.access.admission.core.quota import (
     iter_quota_violations,
     parse_quota,
 )
+from manager.access.admission.core.stack_quota import describe_excess_stacks
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.slots import is_global
 from manager.reporting.finding import FindingSubject
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
+from manager.state.core.tables import SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.scopes import list_scope_objects
 from skep.api.access.scopes import ScopeIndex
 from skep.api.types.access import AccessPolicy, AccessScope
 from skep.api.types.overview import Finding, FindingLevel
@@ -42,7 +45,7 @@ def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
     """Report scopes that are over quota, and global services that have no eligible node."""
     for scope in policy.Scopes:
         for message in _list_quota_violations(view, scope):
-            subject = FindingSubject("stack", scope.stacks[0])
+            subject = FindingSubject("stack", scope.first_stack)
             yield subject.report(FindingLevel.WARNING, "over-quota", message, "skep access show")
         for service in filter(is_global, list_services(view, scope)):
             if not _has_eligible_node(view, scope, service):
@@ -53,15 +56,16 @@ def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
 
 def list_services(state: View | Transaction, scope: AccessScope) -> list[Service]:
     """Return the services of a scope, sorted by name."""
-    services = (service for stack in scope.stacks for service in state.services.by(owner=stack))
+    services = list_scope_objects(state, SERVICES, scope)
     return sorted((s for s in services if not s.is_removed), key=lambda s: s.spec.Name)
 
 
 def _list_quota_violations(state: View | Transaction, scope: AccessScope) -> list[str]:
     if scope.Quota is None:
         return []
+    stacks = describe_excess_stacks(state, scope)
     excesses = iter_quota_violations(compute_scope_usage(state, scope), parse_quota(scope))
-    return [f"the scope {scope.Name} uses {excess}" for excess in excesses]
+    return [f"the scope {scope.Name} uses {excess}" for excess in (*excesses, stacks) if excess]
 
 
 def _has_eligible_node(state: View | Transaction, scope: AccessScope, service: Service) -> bool:

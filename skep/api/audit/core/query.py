@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
+from skep.api.stack_patterns import StackMap, covers_stack
 from skep.api.types.audit import AuditPage, AuditRecord
 
 FILTER_FIELDS: Final = {
@@ -28,7 +29,7 @@ class AuditQuery(Struct, frozen=True, kw_only=True):
     """Selects the newest `limit` records that match at least one value of every filter.
 
     since, until: timestamps in the record format, or "". Records at `until` are excluded.
-    scope_ids:    by stack, the `ScopeID` that its records must have.
+    scope_ids:    by stack or pattern, the `ScopeID` that its records must have.
     """
 
     limit: int
@@ -41,10 +42,14 @@ class AuditQuery(Struct, frozen=True, kw_only=True):
         """Return whether a record passes the filters and is within the time range."""
         if record.Time < self.since or (self.until and record.Time >= self.until):
             return False
-        if self.scope_ids.get(record.Stack, record.ScopeID) != record.ScopeID:
+        if (
+            self.scope_ids
+            and StackMap(self.scope_ids).get(record.Stack, record.ScopeID) != record.ScopeID
+        ):
             return False
         return all(
             getattr(record, FILTER_FIELDS[name]) in values
+            or (name == "stack" and covers_stack(values, record.Stack))
             or (name == "object" and any(_is_alias(record, value) for value in values))
             for name, values in self.filters.items()
         )

@@ -152,9 +152,10 @@ def _list_scopes(args: argparse.Namespace) -> None:
 
 def _format_scope(status: ScopeStatus) -> tuple[str, ...]:
     scope, quota = status.Scope, status.Scope.Quota or Quota()
+    count = "" if quota.Stacks is None else f" ({status.Stacks}/{quota.Stacks})"
     return (
         scope.Name,
-        ",".join(scope.stacks),
+        ",".join(scope.stacks) + count,
         _format_usage(str(status.Tasks), quota.Tasks),
         _format_usage(f"{status.NanoCPUs / 1e9:g}", quota.CPUs and f"{quota.CPUs:g}"),
         _format_usage(_format_memory(status.MemoryBytes), quota.Memory),

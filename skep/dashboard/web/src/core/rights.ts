@@ -11,7 +11,9 @@ export function hasRight(
 ): boolean {
   const [verb = "", kind = ""] = right.split(" ");
   const covers = (scope: string) =>
-    scope === "*" || stack === undefined || listStacks(scopes, scope).includes(stack);
+    scope === "*" ||
+    stack === undefined ||
+    listStacks(scopes, scope).some((entry) => matchesStack(entry, stack));
   return (
     user.IsUnrestricted ||
     Object.entries(user.Rights).some(
@@ -22,4 +24,11 @@ export function hasRight(
 
 function listStacks(scopes: ScopeStatus[], name: string): string[] {
   return scopes.find((scope) => scope.Name === name)?.Scope.Stacks ?? [name];
+}
+
+function matchesStack(entry: string, stack: string): boolean {
+  const prefix = entry.slice(0, -1);
+  return entry.endsWith("*")
+    ? stack.startsWith(prefix) && /^[a-z0-9-]+$/.test(stack.slice(prefix.length))
+    : entry === stack;
 }

@@ -20,7 +20,7 @@ def with_role(name, verb, kind):
     ("policy", "message"),
     [
         (with_scopes(AccessScope(Name="*")), "invalid scope name"),
-        (with_scopes(AccessScope(Name="a", Stacks=["review-*"])), "no patterns"),
+        (with_scopes(AccessScope(Name="a", Stacks=["*-review"])), "invalid stack pattern"),
         (
             with_scopes(AccessScope(Name="a"), AccessScope(Name="b", Stacks=["A"])),
             "stack A appears",
