@@ -116,9 +116,14 @@ def _render_type(info: inspect.Type, interfaces: dict[Any, str]) -> str:
 def _render_interface(info: inspect.StructType, interfaces: dict[Any, str]) -> str:
     lines = [f"export interface {info.cls.__name__} {{"]
     for field in info.fields:
-        mark = "?" if info.cls.__struct_config__.omit_defaults and _may_omit(field) else ""
+        omits_default = info.cls.__struct_config__.omit_defaults and _may_omit(field)
+        mark = "?" if omits_default or _is_unset_by_default(field) else ""
         lines.append(f"  {field.encode_name}{mark}: {_render_type(field.type, interfaces)};")
     return "\n".join([*lines, "}\n"])
+
+
+def _is_unset_by_default(field: inspect.Field) -> bool:
+    return not field.required and field.default is field.default_factory is inspect.NODEFAULT
 
 
 def _may_omit(field: inspect.Field) -> bool:

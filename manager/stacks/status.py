@@ -15,6 +15,7 @@ from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.readiness import describe_unproven
 from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.environment_status import render_environment
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
@@ -129,6 +130,7 @@ def _describe(
         Revision=None if revision is None else to_history_entry(revision),
         Services=described,
         Defaults=StackDefaults.V0_3 if revision is None else revision.defaults,
+        Environment=render_environment(view, stack),
     )
 
 

@@ -7,7 +7,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from manager.monitoring.summaries.addresses import list_addresses
+from manager.gateway.core.addresses import list_addresses
 from manager.monitoring.summaries.batching import iter_timed_batches, render_page, select_by_name
 from manager.monitoring.summaries.jobs import summarize_job
 from manager.orchestrator.core.defaults import get_service_policy
@@ -15,6 +15,7 @@ from manager.orchestrator.core.overlap import starts_first_by_default, with_safe
 from manager.reporting.search import SummaryQuery, get_image, get_image_name
 from manager.routing.env import ClusterEnv
 from manager.services.queries import get_mode_name
+from manager.stacks.environment_status import render_environment
 from manager.stacks.status import require_revisions, to_history_entry
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
@@ -83,6 +84,7 @@ def _render_service(view: View, index: TaskIndex, now_ns: int, service: Service)
     running, desired = index.count_tasks([service])
     tasks = index.get(service.id)
     revisions, rollout = revisions_of(view, service.id), view.rollouts.get(service.id)
+    node_ids = (view.tasks.require(task.id).node_id for task in tasks.current if task.is_running)
     return ServiceSummary(
         ID=service.id,
         Name=service.spec.Name,
@@ -97,7 +99,7 @@ def _render_service(view: View, index: TaskIndex, now_ns: int, service: Service)
         IsHalted=rollout is not None and is_halted(rollout),
         UpdatedAt=to_api_time(service.meta.updated_ns),
         IsHttp=http_settings(service.spec.Labels) is not None,
-        Addresses=list_addresses(view, service, tasks.current),
+        Addresses=list_addresses(view, service, node_ids),
         Restarts=tasks.restart_count,
         Job=summarize_job(view, service, now_ns),
     )
@@ -129,4 +131,5 @@ def _render_stack(view: View, index: TaskIndex, stack: str) -> StackSummary:
         RunningTasks=running,
         DesiredTasks=desired,
         Revision=None if revision is None else to_history_entry(revision),
+        Environment=render_environment(view, stack),
     )

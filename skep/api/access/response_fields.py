@@ -382,7 +382,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE),
         "StackStatus": classify("Name"),
     },
-    "skep.api.types.environments": {"StackEnvironment": classify("Name")},
+    "skep.api.types.environments": {"StackEnvironment": classify("Name"), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
     "skep.api.types.readiness": {"PortReport": classify("Address"), "TcpListener": classify("address")},
     "skep.api.types.stats": {
         "BlkioStatEntry": classify("op"),

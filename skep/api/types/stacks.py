@@ -9,7 +9,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.environments import StackEnvironment
+from skep.api.types.environments import EnvironmentStatus, StackEnvironment
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.plan_notes import PlanNote
@@ -428,6 +428,7 @@ class StackStatus(Struct, frozen=True, kw_only=True):
     """A stack. Revision is null if only `docker stack deploy` has deployed it.
 
     FailedTasks:  the revision's failed tasks; omitted when listing stacks.
+    Environment:  omitted unless the stack runs an environment of its compose file.
     """
 
     Name: str
@@ -435,3 +436,4 @@ class StackStatus(Struct, frozen=True, kw_only=True):
     Services: list[StackServiceStatus]
     Defaults: StackDefaults = StackDefaults.V0_3
     FailedTasks: list[FailedTask] = field(default_factory=list)
+    Environment: EnvironmentStatus | UnsetType = UNSET

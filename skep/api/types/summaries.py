@@ -9,9 +9,10 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Generic, TypeVar
 
-from msgspec import Struct, field
+from msgspec import UNSET, Struct, UnsetType, field
 
 from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.environments import EnvironmentStatus
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import StackHistoryEntry
 
@@ -55,6 +56,7 @@ class StackSummary(Struct, frozen=True, kw_only=True):
     RunningTasks: int
     DesiredTasks: int
     Revision: StackHistoryEntry | None
+    Environment: EnvironmentStatus | UnsetType = UNSET
 
 
 class JobSummary(Struct, frozen=True, kw_only=True):

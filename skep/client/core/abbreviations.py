@@ -18,6 +18,7 @@ _FLAGS_BY_COMMAND: Final[Mapping[str, Mapping[str, str]]] = {
     "rollout retry": {"--s": "--step", "--st": "--step"},
     "service logs": {"--tai": "--tail"},
     "stack deploy": {
+        "--m": "--message",
         "--com": "--compose-file",
         "--r": "--resolve-image",
         "--re": "--resolve-image",

@@ -42,6 +42,11 @@ def colored(text: str, color: Color) -> str:
     return f"{_COLOR_MARKERS[color]}{text}{_RESET}" if _has_colors(sys.stdout) else text
 
 
+def strip_colors(text: str) -> str:
+    """Remove the markers of `colored`."""
+    return text.translate(_NO_CODES)
+
+
 def escape(text: str) -> str:
     """Replace control characters, including line breaks, with escapes as in Python."""
     return UNSAFE_CHARACTERS.sub(lambda match: ascii(match[0])[1:-1], text)

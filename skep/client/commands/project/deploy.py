@@ -17,6 +17,7 @@ from skep.client.commands.project.lookup import (
     suggest_daily_verbs,
 )
 from skep.client.commands.stacks import deploy
+from skep.client.commands.stacks.comment import with_comment
 from skep.client.connection.api_client import ApiClient, api_path, share_connection
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.core.project import ProjectOutline
@@ -49,17 +50,18 @@ def _reject_second_copy(api: ApiClient, project: ProjectOutline) -> None:
         )
 
 
-def _define_verb(long_form: Command, *examples: str) -> Command:
+def _define_verb(name: str, long_form: Command, *examples: str) -> Command:
     return replace(
         long_form,
         examples=examples,
         add_arguments=partial(_add_arguments, long_form),
-        run=partial(_run, long_form),
+        run=with_comment(name, partial(_run, long_form)),
     )
 
 
-PLAN = _define_verb(deploy.PLAN, "skep plan", "skep plan --prune --detailed-exitcode")
+PLAN = _define_verb("plan", deploy.PLAN, "skep plan", "skep plan --prune --detailed-exitcode")
 DEPLOY = _define_verb(
+    "deploy",
     deploy.DEPLOY,
     "skep deploy -m 'Add gift wrapping'",
     "skep deploy --until-paused  # return at a canary's gate",

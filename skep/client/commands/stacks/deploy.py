@@ -33,6 +33,8 @@ from skep.api.types.stacks import (
     StackSpec,
 )
 from skep.client.command import Command, UsageError
+from skep.client.commands.stacks.comment import add_markdown_flag, with_comment
+from skep.client.commands.stacks.environment_status import fetch_deployed_stack, format_environment
 from skep.client.commands.stacks.files import (
     add_defaults_flag,
     add_file_arguments,
@@ -119,6 +121,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
     add_hotfix_flags(parser)
     add_accept_flag(parser)
     add_commit_flag(parser)
+    add_markdown_flag(parser)
 
 
 def _add_build_flags(parser: argparse.ArgumentParser) -> None:
@@ -253,6 +256,7 @@ def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
     request, loaded, builds = _build_request(api, args)
     request = apply_hotfix_flags(request, args)
+    args.comment.record_request(api, request, loaded.private)
     require_flag_support(api, _list_flags_since_0_4(args))
     if args.fail_on_hazards:
         require_level_support(api, CompatibilityLevel.V0_5, "--fail-on-hazards")
@@ -264,7 +268,7 @@ def _plan(args: argparse.Namespace) -> int:
     plan = redact_result(builds.describe(plan) if builds else plan, args, loaded)
     print_hazards(plan.Hazards)
     print_warnings(plan.Warnings)
-    plan = report_notes(plan, request, args)
+    plan = args.comment.result = report_notes(plan, request, args)
     _print_phases(args, plan.Phases)
     print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
     if plan.Errors:
@@ -299,6 +303,7 @@ def _deploy(args: argparse.Namespace) -> int:
     request, loaded, builds = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
     request = apply_hotfix_flags(replace(request, Message=args.message), args)
+    args.comment.record_request(api, request, loaded.private)
     if builds is not None and builds.pending:
         from skep.client.commands.stacks.builds import build_images  # noqa: PLC0415 - slow to import
 
@@ -397,18 +402,23 @@ def _start_and_wait(
     print_hazards(response.Hazards)
     print_warnings(response.Warnings)
     if isinstance(body, StackDeployRequest):
-        response = report_notes(response, body, args)
+        response = args.comment.result = report_notes(response, body, args)
     _print_phases(args, response.Phases)
+    # A repeated deploy of a release that is still watched waits too.
+    waits_anyway = getattr(args, "until_stable", False)
     if response.IsUnchanged:
         lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]
+        shows_address = (
+            isinstance(body, StackDeployRequest) and body.Environment and not waits_anyway
+        )
+        if shows_address and (status := fetch_deployed_stack(api, stack, response.Revision)):
+            lines += format_environment(status)
     else:
         action = "Undoing" if response.IsAborted else "Deploying"
         lines = [
             *format_changes(response.Changes),
             f"{action} revision {response.Revision} of stack {stack}.",
         ]
-    # A repeated deploy of a release that is still watched waits too.
-    waits_anyway = getattr(args, "until_stable", False)
     if (response.IsUnchanged and not waits_anyway) or args.detach:
         print_object(args, response, [] if args.quiet else lines)
         return ExitCode.OK
@@ -446,7 +456,7 @@ PLAN = Command(
         "skep stack plan -c shop.yml --prune --detailed-exitcode shop",
     ),
     add_arguments=_add_plan_arguments,
-    run=_plan,
+    run=with_comment("plan", _plan),
 )
 DEPLOY = Command(
     description="Check a whole stack, build its changed images in the cluster, deploy it, and wait "
@@ -459,7 +469,7 @@ DEPLOY = Command(
         "skep stack deploy -c shop.yml --replace --skip-canary -m 'Fix the login' shop",
     ),
     add_arguments=_add_deploy_arguments,
-    run=_deploy,
+    run=with_comment("deploy", _deploy),
 )
 ROLLBACK = Command(
     description="Return a stack to an earlier revision, by default the previous one, without "

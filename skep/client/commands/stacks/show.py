@@ -11,6 +11,11 @@ from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.releases import build_release
 from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus, WatchState
 from skep.client.command import Command, UsageError
+from skep.client.commands.stacks.environment_status import (
+    ENVIRONMENT_HEADINGS,
+    format_environment,
+    format_environment_cells,
+)
 from skep.client.commands.stacks.format import format_result, format_service_state
 from skep.client.commands.stacks.notes import format_note_cells, format_notes
 from skep.client.commands.stacks.watch import (
@@ -36,7 +41,15 @@ def add_stack_argument(parser: argparse.ArgumentParser) -> None:
 def _list_stacks(args: argparse.Namespace) -> None:
     stacks = connect(args).get("/stacks", list[StackStatus])
     headings = ("NAME", "SERVICES", "TASKS", "REVISION", "STATE", "CREATED", "BY")
-    print_listing(args, stacks, headings, _format_stack)
+    if any(stack.Environment for stack in stacks):
+        print_listing(
+            args,
+            stacks,
+            (*headings, *ENVIRONMENT_HEADINGS),
+            lambda stack: (*_format_stack(stack), *format_environment_cells(stack)),
+        )
+    else:  # keep the columns of release 0.4.0, which scripts parse
+        print_listing(args, stacks, headings, _format_stack)
 
 
 def _format_stack(stack: StackStatus) -> Sequence[str]:
@@ -141,6 +154,7 @@ def format_status(status: StackStatus) -> Iterator[str]:
     else:
         yield from format_result(status.Name, status.Revision, status.FailedTasks)
         yield from format_notes(status.Revision)
+        yield from format_environment(status)
     if rows := [*map(_format_service, status.Services)]:
         yield from ("", *format_table([("SERVICE", "TASKS", "IMAGE", "PROGRESS"), *rows]))
 
@@ -151,7 +165,8 @@ def _format_service(service: StackServiceStatus) -> Sequence[str]:
 
 
 LS = Command(
-    description="List the stacks, with the result of each one's last deploy.",
+    description="List the stacks, with the result of each one's last deploy. Environments also "
+    "have their addresses and expiry.",
     examples=("skep stack ls", "skep stack ls --format json"),
     add_arguments=partial(add_format_flags, quiet_help="print only names"),
     run=_list_stacks,

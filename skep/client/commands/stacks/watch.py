@@ -18,6 +18,7 @@ from skep.api.types.stacks import (
     StackStatus,
     WatchState,
 )
+from skep.client.commands.stacks.environment_status import format_environment
 from skep.client.commands.stacks.format import format_result, format_service_state, format_state
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.node import fetch_compatibility_level
@@ -139,6 +140,8 @@ class _DeployWatch:
             self.result = [*summary, *hints, *([_AUTH_HINT] if is_pull_denied else [])]
             if self.until_stable and revision.State is DeployState.DEPLOYED and not revision.Watch:
                 self.result.append(_UNWATCHED_NOTE)
+            if exit_code is ExitCode.OK:
+                self.result += format_environment(status)
         elif revision.State is DeployState.ROLLING_BACK:
             self.result = summary  # printed if the wait ends before the rollback finishes
             headlines = [f"{format_state(self._stack, revision)}."]

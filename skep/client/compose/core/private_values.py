@@ -75,12 +75,12 @@ def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
     if change.Path.endswith(".Env") and private.names:
         return True
     texts = f"{change.Old or ''} {change.New}"
-    return _contains_any(texts, private.values) or _contains_any(
+    return contains_any(texts, private.values) or contains_any(
         _JSON_ESCAPE.sub(" ", texts), private.values
     )
 
 
-def _contains_any(text: str, values: set[str]) -> bool:
+def contains_any(text: str, values: set[str]) -> bool:
     """Return whether `text` contains any of `values`.
 
     Only letters and digits are compared, because splitting a command changes its quoting.

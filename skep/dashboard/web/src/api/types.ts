@@ -52,11 +52,11 @@ export interface AuditRecord {
 }
 
 export interface BindOptions {
-  Propagation: string;
-  NonRecursive: boolean;
-  CreateMountpoint: boolean;
-  ReadOnlyNonRecursive: boolean;
-  ReadOnlyForceRecursive: boolean;
+  Propagation?: string;
+  NonRecursive?: boolean;
+  CreateMountpoint?: boolean;
+  ReadOnlyNonRecursive?: boolean;
+  ReadOnlyForceRecursive?: boolean;
 }
 
 export interface CertificateExpiry {
@@ -228,6 +228,12 @@ export interface EngineDescription {
   Plugins?: Array<PluginDescription>;
 }
 
+export interface EnvironmentStatus {
+  Name: string;
+  Addresses: Array<string>;
+  ExpiresAt: string;
+}
+
 export interface FailedTask {
   Name: string;
   Node: string;
@@ -328,12 +334,12 @@ export interface Hazard {
 }
 
 export interface HealthConfig {
-  Test: Array<string>;
-  Interval: number;
-  Timeout: number;
-  StartPeriod: number;
-  StartInterval: number;
-  Retries: number;
+  Test?: Array<string>;
+  Interval?: number;
+  Timeout?: number;
+  StartPeriod?: number;
+  StartInterval?: number;
+  Retries?: number;
 }
 
 export interface HistoryEntry {
@@ -352,7 +358,7 @@ export interface HistoryEntry {
 }
 
 export interface ImageOptions {
-  Subpath: string;
+  Subpath?: string;
 }
 
 export interface JobRunResponse {
@@ -363,7 +369,7 @@ export interface JobRunResponse {
 export interface JobStatus {
   JobIteration: ObjectVersion;
   LastExecution: string;
-  NextExecution: string;
+  NextExecution?: string;
 }
 
 export interface JobSummary {
@@ -441,15 +447,15 @@ export interface ManagerStatus {
 
 export interface Mount {
   Type: string;
-  Source: string;
+  Source?: string;
   Target: string;
-  ReadOnly: boolean;
-  Consistency: string;
-  BindOptions: BindOptions | null;
-  VolumeOptions: VolumeOptions | null;
-  TmpfsOptions: TmpfsOptions | null;
-  ImageOptions: ImageOptions | null;
-  ClusterOptions: ClusterOptions | null;
+  ReadOnly?: boolean;
+  Consistency?: string;
+  BindOptions?: BindOptions | null;
+  VolumeOptions?: VolumeOptions | null;
+  TmpfsOptions?: TmpfsOptions | null;
+  ImageOptions?: ImageOptions | null;
+  ClusterOptions?: ClusterOptions | null;
 }
 
 export interface NamedGenericResource {
@@ -1006,6 +1012,7 @@ export interface StackStatus {
   Services: Array<StackServiceStatus>;
   Defaults: "0.3.0" | "0.4.0" | "0.5.0";
   FailedTasks: Array<FailedTask>;
+  Environment?: EnvironmentStatus;
 }
 
 export interface StackSummary {
@@ -1014,6 +1021,7 @@ export interface StackSummary {
   RunningTasks: number;
   DesiredTasks: number;
   Revision: StackHistoryEntry | null;
+  Environment?: EnvironmentStatus;
 }
 
 export interface StatusAdvice {
@@ -1094,9 +1102,9 @@ export interface TaskSummary {
 }
 
 export interface TmpfsOptions {
-  SizeBytes: number;
-  Mode: number;
-  Options: Array<Array<string>> | null;
+  SizeBytes?: number;
+  Mode?: number;
+  Options?: Array<Array<string>> | null;
 }
 
 export interface Topology {
@@ -1159,8 +1167,8 @@ export interface UsageHistory {
 }
 
 export interface VolumeDriverConfig {
-  Name: string;
-  Options: Record<string, string> | null;
+  Name?: string;
+  Options?: Record<string, string> | null;
 }
 
 export interface VolumeListing {
@@ -1189,10 +1197,10 @@ export interface VolumeOperationStatus {
 }
 
 export interface VolumeOptions {
-  NoCopy: boolean;
-  Labels: Record<string, string> | null;
-  Subpath: string;
-  DriverConfig: VolumeDriverConfig | null;
+  NoCopy?: boolean;
+  Labels?: Record<string, string> | null;
+  Subpath?: string;
+  DriverConfig?: VolumeDriverConfig | null;
 }
 
 export interface WatchStatus {

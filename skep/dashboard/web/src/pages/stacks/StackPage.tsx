@@ -22,6 +22,7 @@ import { ServiceList } from "~/widgets/ServiceList";
 import { TaskList } from "~/widgets/TaskList";
 import { TrafficCharts } from "~/widgets/traffic";
 import { VolumesCard } from "~/widgets/volumes";
+import { EnvironmentName } from "./EnvironmentName";
 import { StackBadge } from "./StackBadge";
 import { RollBackStack, StackRevisions } from "./StackRevisions";
 import { WatchPeriod } from "./WatchPeriod";
@@ -69,7 +70,17 @@ function Stack({ stack, tab }: { stack: StackSummary; tab: string }) {
         title={Name}
         parents={[["Stacks", "/stacks"]]}
         badge={<StackBadge stack={stack} getHealth={getHealth} />}
-        subtitle={`${formatCount(stack.Services, "service")} · ${RunningTasks} of ${formatCount(DesiredTasks, "task")} running`}
+        subtitle={
+          <>
+            {`${formatCount(stack.Services, "service")} · ${RunningTasks} of ${formatCount(DesiredTasks, "task")} running`}
+            {stack.Environment && (
+              <>
+                {" · environment "}
+                <EnvironmentName of={stack.Environment} />
+              </>
+            )}
+          </>
+        }
         addresses={data?.Items.flatMap((service) => service.Addresses ?? [])}
       >
         {mayUndo && <RollBackStack stack={Name} deploy={Revision?.Number} />}

@@ -1,15 +1,17 @@
+import type { EnvironmentStatus } from "~/api/types";
 import { formatNumber } from "~/core/format";
 import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
 import { useHealth } from "~/state/health";
 import { useList } from "~/state/summary";
 import { SearchBox } from "~/ui/filters";
-import { ObjectLink } from "~/ui/Link";
+import { ExternalLink, ObjectLink } from "~/ui/Link";
 import { Card, PageHeader } from "~/ui/layout";
 import { TaskMeter } from "~/ui/Meter";
 import { Empty } from "~/ui/states";
 import { PagedTable } from "~/ui/Table";
 import { RelativeTime } from "~/ui/Time";
+import { EnvironmentName } from "./EnvironmentName";
 import { StackBadge } from "./StackBadge";
 
 export function StacksPage() {
@@ -17,6 +19,7 @@ export function StacksPage() {
   const list = useList("stacks");
   const getHealth = useHealth();
   const command = useMay()("update stack") && "skep stack deploy -c compose.yaml shop";
+  const hasEnvironments = list.data?.Items.some((stack) => stack.Environment) ?? false;
   return (
     <>
       <PageHeader title="Stacks" />
@@ -34,6 +37,11 @@ export function StacksPage() {
               title: "State",
               cell: (stack) => <StackBadge stack={stack} getHealth={getHealth} />,
             },
+            hasEnvironments && {
+              title: "Environment",
+              kind: "text",
+              cell: ({ Environment }) => Environment && <EnvironmentCell of={Environment} />,
+            },
             { title: "Tasks", cell: (stack) => <TaskMeter of={stack} /> },
             { title: "Services", kind: "number", cell: ({ Services }) => formatNumber(Services) },
             { title: "Stack revision", kind: "number", cell: ({ Revision }) => Revision?.Number },
@@ -46,5 +54,19 @@ export function StacksPage() {
         />
       </Card>
     </>
+  );
+}
+
+/** An environment with its first address. The stack's page has the others. */
+function EnvironmentCell({ of }: { of: EnvironmentStatus }) {
+  const [address, ...others] = of.Addresses;
+  return (
+    <div>
+      <EnvironmentName of={of} />
+      <div>
+        {address && <ExternalLink to={address} />}
+        {others.length > 0 && ` and ${others.length} more`}
+      </div>
+    </div>
   );
 }

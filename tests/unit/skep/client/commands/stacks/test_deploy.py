@@ -27,6 +27,7 @@ def daemon(
     monkeypatch.chdir(tmp_path)
     scripted_daemon.responses = {
         "/stacks/shop/settings": {"Defaults": "0.4.0"},
+        "/cluster/compatibility": {"Level": "0.4.0"},
         "/stacks/shop/revisions": [],
         "/stacks/shop/deploy": {"Revision": 2},
         "/stacks/shop": status("deployed")[1],

@@ -1,0 +1,208 @@
+"""--markdown: write the result of a plan or a deploy as a comment for a pull request.
+
+A comment has more readers than a job's log, and no CI system masks it. So it omits the values of
+all free-text fields, and the text of errors, which may quote a file or a program's output.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from skep.api.access.redaction import HIDDEN, hide_changed_value, hide_in_text
+from skep.api.errors import SkepError
+from skep.api.labels.http import http_settings
+from skep.api.types.hazards import Hazard
+from skep.api.types.stacks import (
+    DeployState,
+    FieldChange,
+    StackChange,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackStatus,
+)
+from skep.client.commands.stacks.environment_status import fetch_deployed_stack
+from skep.client.commands.stacks.format import format_changes, format_plan
+from skep.client.compose.core.private_values import PrivateValues, contains_any, hide_values
+from skep.client.connection.api_client import ApiClient
+from skep.client.exit_codes import ExitCode
+from skep.client.output.markdown import format_code, format_code_block, format_link
+from skep.client.times import format_time
+
+_Run = Callable[[argparse.Namespace], int | None]
+
+# Together, these stay below the 65,536 characters of a comment on GitHub.
+_MAX_ADDRESSES: Final = 10
+_MAX_HAZARD_BYTES: Final = 10_000
+_MAX_CHANGE_BYTES: Final = 35_000
+
+_SUCCESSES: Final = (ExitCode.OK, ExitCode.CHANGES)
+_HEADLINES_BY_STATE: Final = {
+    DeployState.DEPLOYED: "Deployed",
+    DeployState.PAUSED: "The deploy waits for promotion",
+    DeployState.DEPLOYING: "The deploy has started",
+}
+
+
+@dataclass(slots=True)
+class CommentDraft:
+    """The facts that a command has learned so far. It is `args.comment`."""
+
+    api: ApiClient | None = None
+    request: StackDeployRequest | None = None
+    private: PrivateValues = field(default_factory=PrivateValues)
+    result: StackPlan | StackDeployResponse | None = None
+
+    def record_request(
+        self, api: ApiClient, request: StackDeployRequest, private: PrivateValues
+    ) -> None:
+        """Record the request, once the files are loaded."""
+        self.api, self.request, self.private = api, request, private
+
+
+def add_markdown_flag(parser: argparse.ArgumentParser) -> None:
+    """Add --markdown."""
+    parser.add_argument(
+        "--markdown",
+        type=Path,
+        metavar="FILE",
+        help="also write the result, addresses and changes as a comment for a pull request",
+    )
+
+
+def with_comment(verb: str, run: _Run) -> _Run:
+    """Wrap a command, so that it writes the file of --markdown, whatever its result."""
+
+    def run_with_comment(args: argparse.Namespace) -> int | None:
+        if "comment" in args:  # a daily verb wraps its long form
+            return run(args)
+        args.comment = draft = CommentDraft()
+        if args.markdown is None:
+            return run(args)
+        # A bad path fails before any change, and a killed command leaves no earlier success.
+        _write(args.markdown, _format_comment(verb, draft, ExitCode.UNKNOWN))
+        try:
+            exit_code = run(args) or ExitCode.OK
+        except SkepError:
+            has_started = isinstance(draft.result, StackDeployResponse)
+            exit_code = ExitCode.UNKNOWN if has_started else ExitCode.FAILED
+            _write(args.markdown, _format_comment(verb, draft, exit_code))
+            raise
+        status = None if exit_code == ExitCode.UNKNOWN else _fetch_status(draft)
+        _write(args.markdown, _format_comment(verb, draft, exit_code, status))
+        return exit_code
+
+    return run_with_comment
+
+
+def _fetch_status(draft: CommentDraft) -> StackStatus | None:
+    if draft.api and draft.request and isinstance(draft.result, StackDeployResponse):
+        return fetch_deployed_stack(draft.api, draft.request.Spec.Name, draft.result.Revision)
+    return None
+
+
+def _write(path: Path, blocks: Iterator[str]) -> None:
+    try:
+        path.write_bytes(("\n\n".join(filter(None, blocks)) + "\n").encode())
+    except OSError as error:
+        raise SkepError(f"cannot write {path} for --markdown: {error.strerror}") from error
+
+
+def _format_comment(
+    verb: str, draft: CommentDraft, exit_code: int, status: StackStatus | None = None
+) -> Iterator[str]:
+    """Yield the blocks of a comment."""
+    request, result = draft.request, draft.result
+    subject = f": {format_code((request.Environment or request.Spec).Name)}" if request else ""
+    yield f"### {_choose_headline(verb, exit_code, status)}{subject}"
+    if exit_code not in _SUCCESSES:
+        yield "See the job's log for the reason."
+    if request:
+        hosts = _list_hosts(request) if isinstance(result, StackPlan) and not result.Errors else []
+        yield "\n".join(f"- {fact}" for fact in _list_facts(request, hosts, status))
+    if result is None:
+        return
+    if hazards := [_format_hazard(hazard, draft.private) for hazard in result.Hazards]:
+        yield from ("**Hazards**", format_code_block(hazards, "text", _MAX_HAZARD_BYTES))
+    if result.Warnings:
+        yield "The job's log has warnings."
+    if lines := _format_public_changes(result, draft.private):
+        yield "**Changes**" if exit_code in _SUCCESSES else "**Requested changes**"
+        yield format_code_block(lines, "diff", _MAX_CHANGE_BYTES)
+    elif exit_code in _SUCCESSES:
+        yield "No changes."
+
+
+def _choose_headline(verb: str, exit_code: int, status: StackStatus | None) -> str:
+    state = status.Revision.State if status and status.Revision else None
+    if state is DeployState.ROLLED_BACK:
+        return "The deploy failed, and was rolled back"
+    if exit_code == ExitCode.FAILED:
+        return f"The {verb} failed"
+    if exit_code == ExitCode.HALTED:
+        return "The deploy has stopped, and needs a decision"
+    if exit_code in _SUCCESSES and verb == "plan":
+        return "Plan"
+    if exit_code == ExitCode.OK and state in _HEADLINES_BY_STATE:
+        return _HEADLINES_BY_STATE[state]
+    return f"The result of the {verb} is unknown"
+
+
+def _list_hosts(request: StackDeployRequest) -> list[str]:
+    routes = filter(None, (http_settings(service.Labels) for service in request.Spec.Services))
+    rules = (rule for route in routes for rule in route.hosts)
+    return [rule.name + rule.path for rule in rules if not (rule.is_preview or rule.redirect_to)]
+
+
+def _list_facts(
+    request: StackDeployRequest, hosts: Sequence[str], status: StackStatus | None
+) -> Iterator[str]:
+    environment = status.Environment if status else None
+    addresses = map(format_link, environment.Addresses) if environment else map(format_code, hosts)
+    lines = [f"Address: {address}" for address in addresses]
+    yield from lines[:_MAX_ADDRESSES]
+    if omitted := lines[_MAX_ADDRESSES:]:
+        yield f"Further addresses: {len(omitted)}"
+    if environment and environment.ExpiresAt:
+        yield f"Expires: {format_time(environment.ExpiresAt)}"
+    revision = f", revision {status.Revision.Number}" if status and status.Revision else ""
+    yield f"Stack: {format_code(request.Spec.Name)}{revision}"
+    if commit := request.Commit or request.CheckoutCommit:
+        yield f"Commit: {format_code(commit)}"
+    if status and status.FailedTasks:
+        yield f"Failed tasks: {format_code(', '.join(task.Name for task in status.FailedTasks))}"
+
+
+def _format_hazard(hazard: Hazard, private: PrivateValues) -> str:
+    is_private = contains_any(hazard.Message, private.values)
+    message = HIDDEN if is_private else hide_in_text(hazard.Message)
+    return f"{hazard.Name or hazard.Kind}: {hazard.Object}: {message}"
+
+
+def _format_public_changes(
+    result: StackPlan | StackDeployResponse, private: PrivateValues
+) -> list[str]:
+    changes = [_hide_credentials(change, private) for change in hide_values(result.Changes, None)]
+    if isinstance(result, StackPlan):
+        return [*format_plan(replace(result, Changes=changes))]
+    return [*format_changes(changes)]
+
+
+def _hide_credentials(change: StackChange, private: PrivateValues) -> StackChange:
+    """Hide the values of env files, and the values that a viewer may not see."""
+
+    def hide(diff: FieldChange) -> FieldChange:
+        is_private = contains_any(f"{diff.Old or ''} {diff.New or ''}", private.values)
+        old, new = (
+            text and (HIDDEN if is_private else hide_changed_value(text, diff))
+            for text in (diff.Old, diff.New)
+        )
+        return FieldChange(diff.Path, old, new)
+
+    return replace(change, Fields=[*map(hide, change.Fields)])

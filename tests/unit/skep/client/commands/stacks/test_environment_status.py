@@ -1,0 +1,60 @@
+"""Listings, statuses and deploys show a stack's environment."""
+
+import json
+import re
+
+import pytest
+
+from skep.client.main import main
+from tests.unit.skep.client.commands.stacks.test_deploy import daemon
+
+__all__ = ["daemon"]
+
+ENVIRONMENT = {
+    "Name": "pr-12",
+    "Addresses": ["https://pr-12.test"],
+    "ExpiresAt": "2027-01-05T12:00:00Z",
+}
+LINES = "Environment: pr-12\nAddress: https://pr-12.test\nExpires: 2027-01-05 12:00:00 UTC\n"
+BLOG = {"Name": "blog", "Revision": None, "Services": []}
+
+
+def test_listing_has_the_environments_with_escaped_names(daemon, capsys):
+    staging = {"Name": "a\x1bb", "Addresses": [*"wxyz"]}
+    daemon.responses["/stacks"] = [
+        BLOG,
+        *(BLOG | {"Environment": e} for e in (ENVIRONMENT, staging)),
+    ]
+
+    assert main(["stack", "ls"]) == 0
+    assert [re.split("   +", line)[7:] for line in capsys.readouterr().out.splitlines()] == [
+        ["ENVIRONMENT", "EXPIRES", "ADDRESSES"],
+        ["-", "-", "-"],
+        ["pr-12", "2027-01-05 12:00:00 UTC", "https://pr-12.test"],
+        [r"a\x1bb", "-", "w, x and 2 more"],
+    ]
+
+
+def test_listing_without_environments_keeps_its_columns_and_keys(daemon, capsys):
+    daemon.responses["/stacks"] = [BLOG]
+
+    assert (main(["stack", "ls"]), main(["stack", "ls", "--format=json"])) == (0, 0)
+
+    headings, _, document = capsys.readouterr().out.splitlines()
+    assert headings.split()[-1] == "BY"
+    assert "Environment" not in json.loads(document)
+
+
+def test_template_selects_the_stacks_with_an_environment(daemon, capsys):
+    daemon.responses["/stacks"] = [BLOG, BLOG | {"Environment": ENVIRONMENT}]
+
+    assert main(["stack", "ls", "--format={{with .Environment}}{{.Name}}{{end}}"]) == 0
+    assert capsys.readouterr().out.split() == ["pr-12"]
+
+
+@pytest.mark.parametrize("command", [["status"], ["deploy", "--resolve-image=never"]])
+def test_environment_follows_the_result(daemon, capsys, command):
+    daemon.responses["/stacks/shop"]["Environment"] = ENVIRONMENT
+
+    assert main([*command, "--stack=shop"]) == 0
+    assert f"is deployed.\n{LINES}" in capsys.readouterr().out
