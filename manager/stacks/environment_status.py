@@ -12,6 +12,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.stacks import find_latest, list_services
 from manager.state.queries.task_state import counts_as_running
 from skep.api.types.environments import EnvironmentStatus
+from skep.process.times import to_api_time
 
 
 def render_environment(view: View, stack: str) -> EnvironmentStatus | UnsetType:
@@ -24,7 +25,11 @@ def render_environment(view: View, stack: str) -> EnvironmentStatus | UnsetType:
         for service in list_services(view, stack)
         for address in list_addresses(view, service, _iter_running_node_ids(view, service))
     )
-    return EnvironmentStatus(Name=latest.environment.Name, Addresses=[*dict.fromkeys(addresses)])
+    return EnvironmentStatus(
+        Name=latest.environment.Name,
+        Addresses=[*dict.fromkeys(addresses)],
+        ExpiresAt="" if latest.preview is None else to_api_time(latest.preview.expires_ns),
+    )
 
 
 def _iter_running_node_ids(view: View, service: Service) -> Iterator[str]:

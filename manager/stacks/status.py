@@ -19,6 +19,7 @@ from manager.stacks.environment_status import render_environment
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
+from manager.state.queries.previews import list_previews
 from manager.state.queries.stacks import NoSuchStack, find_latest, list_revisions, list_services
 from manager.tasks.index_cache import TaskIndexCache
 from skep.api.errors import NotFound
@@ -51,14 +52,17 @@ _TaskCounts = Mapping[str, tuple[int, int]]
 
 
 def list_stacks(env: ClusterEnv) -> list[StackStatus]:
-    """Return the stacks that have services, regardless of which command deployed them."""
+    """Return the previews, and the stacks that have services, whichever command deployed them."""
     view = env.store.view()
     now_ns = env.store.now_ns()
     services = view.services.by(label=NAMESPACE_LABEL)
-    stacks = sorted({s.spec.Labels[NAMESPACE_LABEL] for s in services if not s.is_removed})
+    stacks = {s.spec.Labels[NAMESPACE_LABEL] for s in services if not s.is_removed}
     # Include first deploys, which have no services yet while their images are being pulled.
-    stacks = sorted({*stacks, *(r.stack for r in view.stack_revisions if r.has_pending_writes)})
-    return [_describe(view, now_ns, stack, find_latest(view, stack), {}) for stack in stacks]
+    stacks.update(r.stack for r in view.stack_revisions if r.has_pending_writes)
+    stacks.update(list_previews(view))
+    return [
+        _describe(view, now_ns, stack, find_latest(view, stack), {}) for stack in sorted(stacks)
+    ]
 
 
 def inspect_stack(env: ClusterEnv, stack: str, number: int = 0) -> StackStatus:

@@ -20,6 +20,7 @@ from manager.stacks.status import require_revisions, to_history_entry
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.previews import list_previews
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import is_halted, is_latest_update
 from manager.state.queries.stacks import find_latest, list_services
@@ -58,13 +59,14 @@ async def summarize_services(
 async def summarize_stacks(
     env: ClusterEnv, cache: TaskIndexCache, query: SummaryQuery
 ) -> SummaryPage[StackSummary]:
-    """Return a page of the stacks that have services. Errors: NoSuchStack."""
+    """Return a page of the previews and the stacks that have services. Errors: NoSuchStack."""
     async with cache.open(env.store) as (view, index):
         names: set[str] = set()
         if query.ref:
             require_revisions(view, query.ref)
             names.add(query.ref)
         else:
+            names.update(list_previews(view))
             async for batch in iter_timed_batches(view.services.by(label=NAMESPACE_LABEL)):
                 names.update(s.spec.Labels[NAMESPACE_LABEL] for s in batch if not s.is_removed)
         stacks = await select_by_name(sorted(names), query.matches, str)
