@@ -10,12 +10,14 @@ from __future__ import annotations
 import argparse
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from typing import Any
 
 from skep.api.access.roles import BUILT_IN_ROLES, KINDS, VERBS
 from skep.api.errors import SkepError
 from skep.client.command_line import CommandParser, find_command
 from skep.client.command_table import Entry, list_children, load_command
+from skep.client.commands.project.environments import find_environments, open_project_files
 from skep.client.commands.project.lookup import fetch_stack, find_optional_project
 from skep.client.connection.api_client import connect, limit_request_timeout
 from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
@@ -64,7 +66,7 @@ def print_candidates(words: Sequence[str]) -> None:
         for word, text in (candidates or {}).items()
         if word.startswith(prefix)
     ]
-    is_partial = any(line.partition("\t")[0].endswith(("=", ".")) for line in lines)
+    is_partial = any(line.partition("\t")[0].endswith(("=", ".", "-", "/")) for line in lines)
     print_lines([*lines, ":0" if candidates is None else ":6" if is_partial else ":4"])
 
 
@@ -144,9 +146,19 @@ def _complete_value(action: argparse.Action, words: Sequence[str], current: str)
     if action.metavar == "SERVICE=REPLICAS":
         names = {} if "=" in current else _list_values("SERVICE", words)
         return {f"{name}=": "" for name in names or ()}
+    if action.metavar == "ENV":
+        return _list_environments(words)
     if action.choices:
         return dict.fromkeys(map(str, action.choices), "")
     return _list_values(str(action.metavar or action.dest.upper()), words)
+
+
+def _list_environments(words: Sequence[str]) -> Candidates:
+    """Return the declared names, and the prefixes of patterns, each with its stack."""
+    paths = [path for flag, path in pairwise(words) if flag in ("-c", "--compose-file")]
+    args = argparse.Namespace(compose_file=paths)
+    open_project_files(args, may_read_pipes=False)
+    return {entry.key.removesuffix("*"): entry.stack for entry in find_environments(args).declared}
 
 
 def _list_values(metavar: str, words: Sequence[str]) -> Candidates:

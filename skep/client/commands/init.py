@@ -8,6 +8,12 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from skep.client.command import Command, UsageError
+from skep.client.commands.project.environments import (
+    add_environment_flag,
+    get_environment_name,
+    open_project_files,
+    select_environment,
+)
 from skep.client.commands.stacks.files import add_file_flags
 from skep.client.output.terminal import colored, print_lines
 
@@ -30,6 +36,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         help="leave out these proposals; may be repeated",
     )
+    add_environment_flag(parser)
     add_file_flags(parser)
 
 
@@ -40,8 +47,10 @@ def _run(args: argparse.Namespace) -> None:
 
     if args.domain and "http" in args.skip:
         raise UsageError("--domain cannot be combined with --skip http")
-    project = merge_project(args.compose_file, os.environ, args.env_file, args.profile)
-    path = project.paths[-1 if args.compose_file else 0]
+    environment = select_environment(args) if get_environment_name(args) else None
+    name, files = environment.name if environment else None, open_project_files(args)
+    project = merge_project(args.compose_file, os.environ, args.env_file, args.profile, name, files)
+    path = project.paths[-1 if args.compose_file or environment else 0]
     if args.write and (path == STDIN or not os.path.isfile(path)):
         raise UsageError("--write needs a file: name it with -c")
     draft = make_draft(project, path, args.domain, args.skip)

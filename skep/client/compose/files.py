@@ -84,6 +84,7 @@ class Files:
 
     def read_yaml(self, path: str, referrer: Location) -> list[Node]:
         """Return a file's YAML documents. Errors: ComposeError."""
+        self.text_paths.add(path)
         if path not in self._documents:
             self._documents[path] = parse_yaml(self.read_text(path, referrer), self.describe(path))
         return self._documents[path]

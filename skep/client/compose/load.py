@@ -21,6 +21,7 @@ import msgspec
 
 from skep.api.behavior_changes.v0_4 import COMPOSE_RULES, COMPOSE_SERVICES
 from skep.api.behavior_changes.v0_5 import PRIVATE_BUILD_FILES
+from skep.api.types.environments import StackEnvironment
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import StackProject, StackSettings, StackSpec
@@ -60,10 +61,12 @@ from skep.client.compose.core.stack_spec import (
 from skep.client.compose.core.support import is_written_for_swarm, report_unsupported
 from skep.client.compose.core.values import Scope, Section, Value
 from skep.client.compose.core.yaml_nodes import Node
+from skep.client.compose.environments.selection import Selection, check_sources, load_declarations
 from skep.client.compose.files import STDIN, Files
 from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project
 from skep.client.compose.variables import find_dotenv, load_variables
+from skep.client.core.environments import Environments
 from skep.client.core.project import ProjectOutline
 
 _DEFAULT_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -97,6 +100,7 @@ class LoadedStack:
     builds: Mapping[str, ServiceBuild] = field(default_factory=dict)
     notes: tuple[PlanNote, ...] = ()
     has_failover: bool = False
+    environment: StackEnvironment | None = None
 
 
 def load_stack(
@@ -111,17 +115,33 @@ def load_stack(
     files: Files | None = None,
     fetch_settings: Callable[[str], StackSettings] = lambda _name: StackSettings(),
     builds_named_images: Callable[[], bool] = lambda: True,
+    environment_name: str | None = None,
+    ttl_ns: int | None = None,
 ) -> LoadedStack:
     """Read compose files; `-` is standard input. Errors: ComposeError.
 
     Empty or None arguments fall back to Compose's defaults (docs/reference/compose-files.md).
     fetch_settings: returns the settings of the stack with this name.
     builds_named_images: returns whether a service that has an `image` may be built.
+    environment_name: required if the files declare environments. Its stack replaces `name`.
+    ttl_ns: overrides the environment's time to live.
     """
     cwd = cwd or _get_working_directory(environment)
     files, may_build = files or Files(cwd, stdin), cache(builds_named_images)
     request = _Request(paths, name, environment, env_files, profiles, cwd, files, may_build)
+    request = _select_environment(request, environment_name, Report(Dialect.COMPOSE))
+    files.text_paths.clear()  # the plan names only the files that the spec comes from
     settings = fetch_settings(_find_name(request))
+    if request.selection is None:
+        return _load_in_dialect(request, settings)
+    check_sources(request.selection, files)
+    selected, stored = request.selection.sources.environment, settings.Environment
+    ttl_ns = ttl_ns or selected.ttl_ns or (stored.TTL if stored else 0)
+    loaded = _load_in_dialect(replace(request, is_preview=ttl_ns > 0), settings)
+    return replace(loaded, environment=StackEnvironment(Name=selected.display_name, TTL=ttl_ns))
+
+
+def _load_in_dialect(request: _Request, settings: StackSettings) -> LoadedStack:
     if not settings.Defaults.includes(COMPOSE_RULES):
         return _load_detecting_dialect(request, settings)
     if settings.IsNew:
@@ -145,11 +165,18 @@ def merge_project(
     environment: Mapping[str, str],
     env_files: Sequence[str],
     profiles: Sequence[str],
+    environment_name: str | None = None,
+    files: Files | None = None,
 ) -> MergedProject:
-    """Merge compose files by Compose's rules, without reading secrets. Errors: ComposeError."""
+    """Merge compose files by Compose's rules, without reading secrets. Errors: ComposeError.
+
+    environment_name: an environment or a declared pattern; None for only the shared files.
+    """
     cwd = _get_working_directory(environment)
-    files, report = Files(cwd, None), Report(Dialect.COMPOSE, has_new_defaults=True)
+    files, report = files or Files(cwd, None), Report(Dialect.COMPOSE, has_new_defaults=True)
     request = _Request(paths, None, environment, env_files, profiles, cwd, files, lambda: True)
+    if environment_name:
+        request = _select_environment(request, environment_name, report, allows_pattern=True)
     merged = _merge_files(request, report)
     report.check()
     return MergedProject(select_profiles(merged.model, merged.profiles)[0], merged.paths, files)
@@ -160,13 +187,29 @@ def open_files(environment: Mapping[str, str], *, may_read_pipes: bool) -> Files
     return Files(_get_working_directory(environment), None, may_read_pipes=may_read_pipes)
 
 
-def outline_project(
+def list_environments(
     files: Files, paths: Sequence[str], environment: Mapping[str, str], env_files: Sequence[str]
+) -> Environments:
+    """Read only the declarations of environments. Errors: ComposeError."""
+    request = _Request(paths, None, environment, env_files, (), files.cwd, files, lambda: True)
+    return load_declarations(files, *_find_shared_files(request)).environments
+
+
+def outline_project(
+    files: Files,
+    paths: Sequence[str],
+    environment: Mapping[str, str],
+    env_files: Sequence[str],
+    environment_name: str | None = None,
 ) -> ProjectOutline:
     """Read only the names of a stack and its services, and check no more. Errors: ComposeError."""
     report = Report(Dialect.COMPOSE)
     report.keeps_unset_variables = True
     request = _Request(paths, None, environment, env_files, (), files.cwd, files, lambda: True)
+    if environment_name:  # a checkout may lack the environment's own files
+        request = _select_environment(request, environment_name, report)
+        paths = [path for path in request.paths if path == STDIN or os.path.exists(path)]
+        request = replace(request, paths=paths, env_files=())
     paths, scope = _find_project(request, report)
     documents = [_get_entries(n) for path in paths for n in files.read_yaml(path, _COMMAND_LINE)]
     services = [entry for d in documents for entry in _get_entries(d.get("services")).items()]
@@ -174,7 +217,7 @@ def outline_project(
     return ProjectOutline(
         stack=_choose_name(request, paths, scope, report),
         file=files.describe(paths[0]),
-        is_named_after_folder=not has_name,
+        is_named_after_folder=not (has_name or environment_name),
         services=frozenset(name for name, _ in services),
         optional_services=frozenset(n for n, node in services if "profiles" in _get_entries(node)),
         has_includes=any("include" in document for document in documents),
@@ -196,6 +239,8 @@ class _Request:
     cwd: Path
     files: Files
     builds_named_images: Callable[[], bool]
+    selection: Selection | None = None
+    is_preview: bool = False
 
     def make_absolute(self, path: str) -> str:
         return path if path == STDIN else os.path.normpath(self.cwd / path)
@@ -206,6 +251,42 @@ def _get_working_directory(environment: Mapping[str, str]) -> Path:
     logical_cwd = Path(environment.get("PWD", ""))
     is_current = logical_cwd.is_absolute() and logical_cwd.resolve() == Path.cwd()
     return logical_cwd if is_current else Path.cwd()
+
+
+def _find_shared_files(request: _Request) -> tuple[list[str], Scope]:
+    """Return the compose files without overlays, and a scope with only the shell's variables."""
+    report = Report(Dialect.COMPOSE)
+    report.keeps_unset_variables = True
+    paths = [*map(request.make_absolute, request.paths)] or _find_project(request, report)[0]
+    return paths, Scope(_get_project_directory(request, paths), request.environment)
+
+
+def _get_project_directory(request: _Request, paths: Sequence[str]) -> Path:
+    return request.cwd if paths[0] == STDIN else Path(paths[0]).parent
+
+
+def _select_environment(
+    request: _Request, name: str | None, report: Report, *, allows_pattern: bool = False
+) -> _Request:
+    """Return the request with an environment's stack and sources. Errors: InvalidArgument."""
+    paths, scope = _find_shared_files(request)
+    declarations = load_declarations(request.files, paths, scope)
+    if not declarations.values and not name:
+        return request
+    environment = declarations.environments.require(name, allows_pattern=allows_pattern)
+    if environment.has_pattern and name == environment.key:
+        environment = environment.expand("any")
+    sources = declarations.read_sources(environment, report)
+    paths = [paths[0], *(path for path in paths[1:] if path not in sources.overlays)]
+    extra_env_files = [*map(request.make_absolute, request.env_files)]
+    return replace(
+        request,
+        paths=[*paths, *sources.overlays],
+        name=environment.stack,
+        environment=sources.variables,
+        env_files=[*(sources.env_files or ()), *extra_env_files],
+        selection=Selection(declarations, sources, paths, extra_env_files, Path(scope.directory)),
+    )
 
 
 def _find_name(request: _Request) -> str:
@@ -365,6 +446,8 @@ def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:
 
     def add_variables(directory: Path) -> Mapping[str, str]:
         sources = [request.make_absolute(path) for path in env_files] or find_dotenv(directory)
+        if request.selection is not None:  # an environment has no default env files
+            sources = [*request.env_files]
         return load_variables(sources, variables, _COMMAND_LINE, request.files, report)
 
     if not paths:
@@ -372,7 +455,7 @@ def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:
         separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
         paths = _split(variables.get("COMPOSE_FILE", ""), separator) or _find_files(request.cwd)
     paths = [request.make_absolute(path) for path in paths]
-    directory = request.cwd if paths[0] == STDIN else Path(paths[0]).parent
+    directory = _get_project_directory(request, paths)
     return paths, Scope(directory, add_variables(directory))
 
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from skep.client.compose.core.merge import merge_as_compose, merge_as_docker
 from skep.client.compose.core.private_files import record_private_files
+from skep.client.compose.core.readers import LABEL_BLOCK
 from skep.client.compose.core.report import (
     CHARACTERS_PER_VALUE,
     ComposeError,
@@ -137,6 +138,9 @@ class Project:
         env_files = include.get("env_file") or find_dotenv(directory)
         variables = load_variables(env_files, scope.variables, location, self._files, self._report)
         included = self.load(paths, Scope(directory, variables), location, parents)
+        if included.get(LABEL_BLOCK):
+            text = "an included file cannot declare environments: move them to the main file"
+            raise ComposeError(included.locate(LABEL_BLOCK).describe(text))
         for name in included.get("services", ()):
             self._included_variables.setdefault(name, variables)
         for kind in OBJECT_KINDS:

@@ -17,8 +17,11 @@ _FLAGS_BY_COMMAND: Final[Mapping[str, Mapping[str, str]]] = {
     "rollout resume": {"--s": "--step", "--st": "--step"},
     "rollout retry": {"--s": "--step", "--st": "--step"},
     "service logs": {"--tai": "--tail"},
+    "stack config": {"--e": "--env-file", "--en": "--env-file"},
     "stack deploy": {
         "--m": "--message",
+        "--e": "--env-file",
+        "--en": "--env-file",
         "--com": "--compose-file",
         "--r": "--resolve-image",
         "--re": "--resolve-image",
@@ -34,6 +37,8 @@ _FLAGS_BY_COMMAND: Final[Mapping[str, Mapping[str, str]]] = {
     },
     "stack logs": {"--ta": "--tail", "--tai": "--tail"},
     "stack plan": {
+        "--e": "--env-file",
+        "--en": "--env-file",
         "--com": "--compose-file",
         "--r": "--resolve-image",
         "--re": "--resolve-image",

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from skep.api.types.stacks import StackStatus
+from skep.client.core.environments import Environment
 
 
 class ProjectOutline(Struct, frozen=True, kw_only=True):
@@ -23,6 +24,7 @@ class ProjectOutline(Struct, frozen=True, kw_only=True):
     services: frozenset[str] = frozenset()
     optional_services: frozenset[str] = frozenset()
     has_includes: bool = False
+    environment: Environment | None = None
 
     def list_lookalikes(self, stacks: Iterable[StackStatus]) -> list[str]:
         """Return the stacks that have the project's services, and so may be deploys of it."""

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from skep.api.errors import Conflict
 from skep.api.types.stacks import StackStatus
 from skep.client.command import Command
+from skep.client.commands.project.environments import select_environment
 from skep.client.commands.project.lookup import (
     add_stack_flag,
     find_project,
@@ -29,6 +30,8 @@ def _add_arguments(long_form: Command, parser: argparse.ArgumentParser) -> None:
 
 
 def _run(long_form: Command, args: argparse.Namespace) -> int | None:
+    if select_environment(args):
+        return long_form.run(args)
     project = find_project(args)
     if project.is_named_after_folder:
         _reject_second_copy(share_connection(args), project)
@@ -65,5 +68,6 @@ DEPLOY = _define_verb(
     deploy.DEPLOY,
     "skep deploy -m 'Add gift wrapping'",
     "skep deploy --until-paused  # return at a canary's gate",
-    "skep deploy -c compose.yaml -c staging.yaml --stack staging",
+    "skep deploy --env staging",
+    "skep deploy --env pr-12 --ttl 3d --data-from staging",
 )

@@ -4,16 +4,28 @@ from __future__ import annotations
 
 import argparse
 import os
-from collections.abc import Collection, Mapping, Sequence
+import shlex
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import cache
+from functools import cache, partial
 from http import HTTPStatus
+
+from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.stacks import StackStatus
+from skep.client.command_line import find_command
+from skep.client.command_table import load_command
+from skep.client.commands.project.environments import (
+    add_environment_flag,
+    get_environment_name,
+    open_project_files,
+    select_environment,
+)
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.objects import fetch_if_allowed
+from skep.client.core.environments import Environment, SelectionError
 from skep.client.core.hints import HintScope, to_daily_verb
 from skep.client.core.project import ProjectOutline, list_short_names
 from skep.client.output.hints import translate_hints
@@ -21,8 +33,9 @@ from skep.client.output.hints import translate_hints
 _MAX_LISTED_STACKS = 10
 
 
-def add_stack_flag(parser: argparse.ArgumentParser) -> None:
-    """Add --stack, which takes the place of a long form's argument STACK."""
+def add_stack_flag(parser: argparse.ArgumentParser, *, has_short_env: bool = True) -> None:
+    """Add --environment, and --stack, which takes the place of a long form's argument STACK."""
+    add_environment_flag(parser, has_short_form=has_short_env)
     parser.set_defaults(is_daily_verb=True)
     parser.add_argument(
         "--stack",
@@ -47,17 +60,19 @@ def find_project(
     """Return the project that the flags and the working directory select.
 
     Every daily verb gets its stack here. It needs no cluster, and with --stack no file.
-    Errors: InvalidArgument.
+    An environment may select a context, so connect afterwards. Errors: InvalidArgument.
     """
-    if stack := getattr(args, "stack", None):
+    if (stack := getattr(args, "stack", None)) and not getattr(args, "environment", None):
         return ProjectOutline(stack=stack)
-    from skep.client.compose.load import open_files, outline_project  # noqa: PLC0415 - slow to import
+    from skep.client.compose.load import outline_project  # noqa: PLC0415 - slow to import
 
     paths, env_files = getattr(args, "compose_file", ()), getattr(args, "env_file", ())
     try:
-        # A deploy goes on with this cache, since a pipe can be read only once.
-        args.project_files = open_files(os.environ, may_read_pipes=may_read_pipes)
-        return outline_project(args.project_files, paths, variables, env_files)
+        files = open_project_files(args, may_read_pipes=may_read_pipes)
+        environment = select_environment(args, variables)
+        name = environment.name if environment else None
+        project = outline_project(files, paths, variables, env_files, name)
+        return replace(project, environment=environment)
     except OSError as error:
         raise InvalidArgument(f"cannot read the project's folder: {error.strerror}") from error
 
@@ -72,6 +87,19 @@ def find_optional_project(
         return None
 
 
+def find_implied_project(args: argparse.Namespace) -> ProjectOutline | None:
+    """Return the project for a command that also works without one. Errors: InvalidArgument.
+
+    It fails only for a selected environment, since the command could reach another cluster.
+    """
+    try:
+        return find_project(args, may_read_pipes=False)
+    except InvalidArgument as error:
+        if args.environment or (isinstance(error, SelectionError) and get_environment_name(args)):
+            raise
+        return None
+
+
 def fetch_stack(api: ApiClient, project: ProjectOutline) -> StackStatus:
     """Return the status of a project's stack. Errors: NotFound, which suggests other stacks."""
     try:
@@ -80,6 +108,11 @@ def fetch_stack(api: ApiClient, project: ProjectOutline) -> StackStatus:
         is_denied = error.http_status == HTTPStatus.FORBIDDEN
         if not project.file or not (is_denied or ErrorReason.NO_SUCH_STACK in error.reasons):
             raise
+        if project.environment:
+            if is_denied:
+                raise
+            name = project.environment.display_name
+            raise NotFound(f"environment {name} is not deployed: {error.message}") from error
         stacks = fetch_if_allowed(api, "/stacks", list[StackStatus]) or []
         names = project.list_lookalikes(stacks) or [stack.Name for stack in stacks]
         problem = error.message if is_denied else f"stack {project.stack} is not deployed"
@@ -116,10 +149,28 @@ def require_service(stack: StackStatus, name: str) -> str:
     raise NotFound(f"stack {stack.Name} has no service {name}; it has {names}")
 
 
+def in_environment(run: Callable[[argparse.Namespace], int]) -> Callable[[argparse.Namespace], int]:
+    """Wrap a command that reads compose files, so that it and its hints use their environment."""
+
+    def run_selected(args: argparse.Namespace) -> int:
+        environment = select_environment(args) if get_environment_name(args) else None
+        if environment is None:
+            return run(args)
+        with suggest_daily_verbs(environment.stack, args=args):
+            return run(args)
+
+    return run_selected
+
+
 def suggest_daily_verbs(
-    stack: str, services: Collection[str] | None = None
+    stack: str, services: Collection[str] | None = None, args: argparse.Namespace | None = None
 ) -> AbstractContextManager[None]:
-    """Return a context in which the hints about a stack name daily verbs."""
+    """Return a context in which the hints about a stack name daily verbs.
+
+    args: the command line, if it may have selected an environment.
+    """
+    if args is not None and (environment := getattr(args, "selected_environment", None)):
+        return translate_hints(partial(_translate_for_environment, args, environment, services))
 
     @cache
     def get_scope() -> HintScope:
@@ -129,3 +180,26 @@ def suggest_daily_verbs(
         return HintScope(stack, all(p is not None and p.stack == stack for p in projects), services)
 
     return translate_hints(lambda command: to_daily_verb(command, get_scope()))
+
+
+def _translate_for_environment(
+    args: argparse.Namespace,
+    environment: Environment,
+    services: Collection[str] | None,
+    command: str,
+) -> str:
+    """Return a command that reaches the environment, also in a shell without SKEP_ENV."""
+    files = [word for path in getattr(args, "compose_file", ()) for word in ("-c", path)]
+    selector = shlex.join([*files, "--env", environment.name])
+    scope = HintScope(
+        environment.stack, is_default=False, services=services, environment_flags=selector
+    )
+    command = to_daily_verb(command, scope)
+    words = command.split()[1:]
+    entry, flags, _ = find_command(words)
+    is_selected = flags or {"--env", "--context"}.intersection(words)
+    if not environment.context or not args.context or is_selected:
+        return command
+    if entry.target and not entry.needs_linux and load_command(entry).has_connection_flags:
+        return f"skep --context {shlex.quote(args.context)} {command.removeprefix('skep ')}"
+    return command

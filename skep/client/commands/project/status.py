@@ -9,9 +9,10 @@ from skep.api.errors import NotFound, SkepError
 from skep.api.types.stacks import StackStatus
 from skep.client.command import Command, UsageError
 from skep.client.commands.monitoring import status as cluster_status
+from skep.client.commands.project.environments import get_environment_name
 from skep.client.commands.project.lookup import (
     fetch_stack,
-    find_optional_project,
+    find_implied_project,
     suggest_daily_verbs,
 )
 from skep.client.commands.project.verb import add_project_flags, open_stack
@@ -21,6 +22,7 @@ from skep.client.connection.api_client import (
     limit_request_timeout,
     share_connection,
 )
+from skep.client.core.project import ProjectOutline
 from skep.client.output.terminal import is_terminal, print_lines, print_warning
 
 # The cluster's status explains a manager that does not answer, so the stack must not delay it.
@@ -53,34 +55,34 @@ def _show_status(args: argparse.Namespace) -> int | None:
             return show.STATUS.run(args)
     # Scripts parse the cluster's status, also in a project's folder.
     is_interactive = is_terminal() and not args.quiet and not args.format
-    stack = _fetch_project_stack(args) if is_interactive else None
+    project = find_implied_project(args) if is_interactive or get_environment_name(args) else None
+    stack = _fetch_project_stack(args, project) if project and is_interactive else None
     if stack is None:
         return cluster_status.STATUS.run(args)
-    with suggest_daily_verbs(stack.Name, {service.Name for service in stack.Services}):
+    with suggest_daily_verbs(stack.Name, {service.Name for service in stack.Services}, args):
         print_lines([*show.format_status(stack), ""])
         return cluster_status.STATUS.run(args)
 
 
-def _fetch_project_stack(args: argparse.Namespace) -> StackStatus | None:
-    if project := find_optional_project(args):
-        api = share_connection(args)
-        may_prompt = api.endpoint.scheme == "ssh"
-        with (
-            suppress(SkepError),
-            limit_request_timeout(DEFAULT_TIMEOUT_S if may_prompt else _STACK_TIMEOUT_S),
-        ):
-            try:
-                return fetch_stack(api, project)
-            except NotFound as error:
-                print_warning(error.message)
+def _fetch_project_stack(args: argparse.Namespace, project: ProjectOutline) -> StackStatus | None:
+    api = share_connection(args)
+    may_prompt = api.endpoint.scheme == "ssh"
+    with (
+        suppress(SkepError),
+        limit_request_timeout(DEFAULT_TIMEOUT_S if may_prompt else _STACK_TIMEOUT_S),
+    ):
+        try:
+            return fetch_stack(api, project)
+        except NotFound as error:
+            print_warning(error.message)
     return None
 
 
 STATUS = Command(
     description=f"{cluster_status.STATUS.description}\n\n"
     "On a terminal in a project's folder, the project's release and services come first. With "
-    "--stack, --watch or another flag of a stack, the command shows only the stack, and has the "
-    "output and exit codes of `skep stack status`.",
+    "--env, --stack, --watch or another flag of a stack, the command shows only the stack, and "
+    "has the output and exit codes of `skep stack status`.",
     examples=(
         *cluster_status.STATUS.examples,
         "skep status --watch  # wait for the project's deploy",

@@ -9,21 +9,22 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http import HTTPStatus
 
 from skep.api.behavior_changes.v0_5 import PROJECT_NAMES
-from skep.api.errors import NotFound
+from skep.api.errors import InvalidArgument, NotFound, SkepError
 from skep.api.types.services import Service
 from skep.api.types.stacks import StackStatus
+from skep.client.commands.project.environments import find_environments
 from skep.client.commands.project.lookup import (
     fetch_stack,
-    find_optional_project,
+    find_implied_project,
     find_service,
     require_service,
     suggest_daily_verbs,
 )
-from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, share_connection
 from skep.client.connection.node import is_change_disabled
 from skep.client.connection.objects import list_objects
 from skep.client.core.project import ProjectOutline
@@ -33,21 +34,47 @@ from skep.client.running.targets import SERVICE_PREFIXES, Container
 
 @contextmanager
 def resolve_target(
-    api: ApiClient, args: argparse.Namespace, target: str, *, may_be_container: bool = False
+    args: argparse.Namespace, target: str, *, may_be_container: bool = False
 ) -> Iterator[str]:
-    """Yield `SERVICE[.SLOT]` with the service's full name, or else `target`. Errors: SkepError."""
+    """Yield `SERVICE[.SLOT]` with the service's full name, or else `target`. Errors: SkepError.
+
+    An environment may select a context, so connect inside the block.
+    """
     has_prefix = may_be_container and target.startswith(SERVICE_PREFIXES)
     name = target.partition("/")[2] if has_prefix else target
-    project = find_optional_project(args)
+    project, api = find_implied_project(args), share_connection(args)
     tries_container = may_be_container and not has_prefix
-    stack = None if project is None else _select_stack(api, project, name, tries_container)
+    if project is None:
+        with _suggest_environments(args):
+            yield target
+        return
+    is_declared = not project.services.isdisjoint((name, name.partition(".")[0]))
+    if args.environment or (project.environment and is_declared):
+        stack: StackStatus | None = fetch_stack(api, project)
+    else:
+        stack = _select_stack(api, project, name, tries_container)
     if stack is None:
         yield target
         return
     service, dot, slot = (name, "", "") if find_service(stack, name) else name.partition(".")
     prefix = SERVICE_PREFIXES[0] if may_be_container and not dot else ""
-    with suggest_daily_verbs(stack.Name):
+    with suggest_daily_verbs(stack.Name, args=args):
         yield f"{prefix}{require_service(stack, service)}{dot}{slot}"
+
+
+@contextmanager
+def _suggest_environments(args: argparse.Namespace) -> Iterator[None]:
+    """Add to the error for an unknown target that the project's names need an environment."""
+    try:
+        yield
+    except SkepError as error:
+        with suppress(InvalidArgument):
+            if (
+                error.http_status == HTTPStatus.NOT_FOUND
+                and (found := find_environments(args)).declared
+            ):
+                error.message += f"\nFor a service of {found.file}, add --environment."
+        raise
 
 
 def _select_stack(

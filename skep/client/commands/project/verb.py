@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 from skep.api.errors import InvalidArgument
 from skep.api.types.stacks import StackStatus
+from skep.client.command import UsageError
 from skep.client.commands.project.lookup import (
     add_stack_flag,
     fetch_stack,
@@ -16,6 +17,7 @@ from skep.client.commands.project.lookup import (
 )
 from skep.client.commands.stacks.files import add_file_flags
 from skep.client.connection.api_client import share_connection
+from skep.client.core.environments import SelectionError
 
 
 def add_project_flags(parser: argparse.ArgumentParser) -> None:
@@ -32,10 +34,12 @@ def open_stack(args: argparse.Namespace, advice: str = "") -> Iterator[StackStat
     """
     try:
         project = find_project(args)
+    except (SelectionError, UsageError):
+        raise
     except InvalidArgument as error:
         message = f"{error.message}\nWith --stack NAME, this command needs no file. {advice}"
         raise InvalidArgument(message.rstrip()) from error
     stack = fetch_stack(share_connection(args), project)
     args.stack = stack.Name
-    with suggest_daily_verbs(stack.Name):
+    with suggest_daily_verbs(stack.Name, args=args):
         yield stack

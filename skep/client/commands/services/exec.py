@@ -26,7 +26,9 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal")
     add_process_flags(parser)
-    add_stack_flag(parser)
+    # Released abbreviations. `expand_abbreviations` would also change the command's arguments.
+    parser.add_argument("--e", "--en", dest="env", action="append", help=argparse.SUPPRESS)
+    add_stack_flag(parser, has_short_env=False)
     parser.add_argument("--privileged", action="store_true", help="give it all capabilities")
 
 
@@ -52,8 +54,8 @@ def _run(args: argparse.Namespace) -> int:
         AttachStderr=True,
         DetachKeys=streams.DETACH_KEYS,
     )
-    api = connect(args)
-    with resolve_target(api, args, args.target, may_be_container=True) as target:
+    with resolve_target(args, args.target, may_be_container=True) as target:
+        api = connect(args)
         return run_exec(api, find_running_container(api, target), request)
 
 

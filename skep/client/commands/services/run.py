@@ -9,7 +9,7 @@ from skep.api.types.runs import OneOffRequest
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.lookup import add_stack_flag
 from skep.client.commands.project.targets import resolve_target
-from skep.client.connection.api_client import connect, share_connection
+from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode
 from skep.client.running import streams
 from skep.client.running.job import run_job
@@ -29,7 +29,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         help="the command and its arguments; without one, a job starts now",
     ).required = False
     add_process_flags(parser)
-    add_stack_flag(parser)
+    add_stack_flag(parser, has_short_env=False)
     parser.add_argument(
         "--entrypoint", metavar="PROGRAM", help="replace the entrypoint; an empty one removes it"
     )
@@ -53,7 +53,7 @@ def add_process_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(args: argparse.Namespace) -> int:
-    with resolve_target(share_connection(args), args, args.service) as target:
+    with resolve_target(args, args.service) as target:
         return _run_in_service(args, target)
 
 
@@ -86,7 +86,10 @@ def resolve_env_entry(entry: str) -> str:
     if "=" in entry:
         return entry
     if entry not in os.environ:
-        raise UsageError(f"the variable {entry} is not set here: write -e {entry}=VALUE")
+        raise UsageError(
+            f"the variable {entry} is not set here: write -e {entry}=VALUE, or --environment "
+            "to select an environment"
+        )
     return f"{entry}={os.environ[entry]}"
 
 

@@ -33,6 +33,12 @@ from skep.api.types.stacks import (
     StackSpec,
 )
 from skep.client.command import Command, UsageError
+from skep.client.commands.project.environments import (
+    add_data_flag,
+    check_stack_owner,
+    find_data_source,
+)
+from skep.client.commands.project.lookup import in_environment
 from skep.client.commands.stacks.comment import add_markdown_flag, with_comment
 from skep.client.commands.stacks.environment_status import fetch_deployed_stack, format_environment
 from skep.client.commands.stacks.files import (
@@ -93,6 +99,7 @@ _FLAGS_SINCE_0_4 = ("message", "commit", "replace", "skip_canary", "now")
 
 def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
     add_file_arguments(parser)
+    add_data_flag(parser)
     parser.add_argument(
         "--prune",
         action="store_true",
@@ -170,6 +177,10 @@ def _build_request(
         args, get_settings, lambda: args.build or not is_change_disabled(api, STACK_BUILDS)
     )
     settings = get_settings(loaded.spec.Name)
+    if (data_source := find_data_source(args)) or loaded.environment:
+        feature = "an environment" if loaded.environment else "--data-from"
+        require_level_support(api, CompatibilityLevel.V0_5, feature)
+        check_stack_owner(args, settings)
     if loaded.has_failover:
         _require_failover_support(api, settings.Defaults)
     _require_label_support(api, loaded.spec)
@@ -198,6 +209,8 @@ def _build_request(
         RestoreSecrets=args.restore_secrets,
         DeniedServices=denied_services,
         Project=loaded.project,
+        Environment=loaded.environment,
+        DataFrom=data_source,
         Notes=[*loaded.notes],
         ShowsNotes=shows_notes(args),
     )
@@ -456,7 +469,7 @@ PLAN = Command(
         "skep stack plan -c shop.yml --prune --detailed-exitcode shop",
     ),
     add_arguments=_add_plan_arguments,
-    run=with_comment("plan", _plan),
+    run=with_comment("plan", in_environment(_plan)),
 )
 DEPLOY = Command(
     description="Check a whole stack, build its changed images in the cluster, deploy it, and wait "
@@ -469,7 +482,7 @@ DEPLOY = Command(
         "skep stack deploy -c shop.yml --replace --skip-canary -m 'Fix the login' shop",
     ),
     add_arguments=_add_deploy_arguments,
-    run=with_comment("deploy", _deploy),
+    run=with_comment("deploy", in_environment(_deploy)),
 )
 ROLLBACK = Command(
     description="Return a stack to an earlier revision, by default the previous one, without "

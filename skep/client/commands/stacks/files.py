@@ -19,6 +19,12 @@ from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
 from skep.client.command import Command
+from skep.client.commands.project.environments import (
+    add_environment_flag,
+    add_ttl_flag,
+    open_project_files,
+    select_environment,
+)
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.node import require_level_support
 from skep.client.output.formats import add_format_flags, print_object
@@ -30,7 +36,7 @@ if TYPE_CHECKING:
 
 
 def add_file_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the optional STACK, and the flags that select files and profiles."""
+    """Add the optional STACK, and the flags that select an environment, files and profiles."""
     if not parser.get_default("is_daily_verb"):  # which has --stack instead
         parser.add_argument(
             "stack",
@@ -38,6 +44,9 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
             metavar="STACK",
             help="the stack's name (default: the file's `name`, or else its directory's name)",
         )
+        parser.set_defaults(abbreviates_env_file=True)
+        add_environment_flag(parser)
+    add_ttl_flag(parser)
     add_file_flags(parser)
 
 
@@ -120,13 +129,16 @@ def load_from_arguments(
     """Load the stack given on the command line, and print any warnings. Errors: ComposeError."""
     from skep.client.compose.load import load_stack  # noqa: PLC0415 - slow to import
 
+    environment = select_environment(args)
     loaded = load_stack(
         args.compose_file,
         args.stack,
         os.environ,
         env_files=args.env_file,
         profiles=args.profile,
-        files=getattr(args, "project_files", None),
+        files=open_project_files(args),
+        environment_name=environment.name if environment else None,
+        ttl_ns=args.ttl_ns,
         fetch_settings=get_settings,
         builds_named_images=builds_named_images,
     )

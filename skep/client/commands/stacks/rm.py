@@ -12,10 +12,22 @@ from skep.api.errors import Conflict, SkepError, strip_rpc_prefix
 from skep.api.types.claims import ClaimStatus
 from skep.api.types.service_volumes import ServiceVolumes
 from skep.api.types.services import Service
-from skep.api.types.stacks import NAMESPACE_LABEL, StackStatus
+from skep.api.types.stacks import NAMESPACE_LABEL, StackSettings, StackStatus
 from skep.api.types.tasks import Task
 from skep.client.command import Command, UsageError
-from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from skep.client.commands.project.environments import (
+    add_environment_flag,
+    check_stack_owner,
+    select_environment,
+)
+from skep.client.commands.stacks.files import add_file_flags
+from skep.client.connection.api_client import (
+    ApiClient,
+    ErrorResponse,
+    api_path,
+    connect,
+    share_connection,
+)
 from skep.client.connection.objects import (
     fetch_if_allowed,
     find_down_nodes,
@@ -32,12 +44,30 @@ _KINDS = ("service", "secret", "config", "network")
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("stacks", metavar="STACK", nargs="+", help="name of a stack")
+    parser.add_argument("stacks", metavar="STACK", nargs="*", help="name of a stack")
+    add_environment_flag(parser, help_text="remove this environment of the compose file")
+    add_file_flags(parser, has_profiles=False)
     add_detach_flag(parser, "do not wait for the tasks to stop")
     add_timeout_flag(parser)
 
 
+def _select_stacks(args: argparse.Namespace) -> list[str]:
+    """Return the stacks to remove. SKEP_ENV selects none, or `rm $UNSET` would remove its stack."""
+    if not args.environment:
+        if not args.stacks:
+            raise UsageError("the following arguments are required: STACK, or else --env")
+        return list(args.stacks)
+    if len(args.stacks) > 1:
+        raise UsageError("--env selects one stack: leave out the other names")
+    args.stack = args.stacks[0] if args.stacks else None
+    select_environment(args)
+    api = share_connection(args)
+    check_stack_owner(args, api.get(api_path("stacks", args.stack, "settings"), StackSettings))
+    return [args.stack]
+
+
 def _run(args: argparse.Namespace) -> int:
+    args.stacks = _select_stacks(args)
     if not all(stack.strip() for stack in args.stacks):
         raise UsageError("the name of a stack is empty")
     api, stacks, removed = connect(args), [*dict.fromkeys(args.stacks)], []

@@ -17,6 +17,9 @@ from skep.process.times import parse_duration_ns
 Reader = Callable[[Value], Any]
 
 LABEL_BLOCK: Final = "x-skep"
+MISPLACED_BLOCK: Final = (
+    "ignored here: put it directly in a service, secret, config, volume or network"
+)
 
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "yes", "y", "on"), True),
@@ -223,8 +226,7 @@ def _read_entry(section: Section, key: str, entry: Value, read: Reader) -> None:
 
 def _report_unknown_key(key: str, entry: Value, keys: Collection[str], docker_allows: bool) -> None:
     if key == LABEL_BLOCK and not entry.node.has_anchor:
-        text = "ignored here: put it directly in a service, secret, config, volume or network"
-        entry.report.warn(entry.location, text)
+        entry.report.warn(entry.location, MISPLACED_BLOCK)
     if key.startswith("x-"):
         return
     message = "unknown key" + entry.report.suggest(key, keys)

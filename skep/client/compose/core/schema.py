@@ -12,6 +12,21 @@ from skep.client.compose.core.support import compose_only, forces_compose, ignor
 from skep.client.compose.core.values import Value
 
 OBJECT_KINDS: Final = ("services", "networks", "volumes", "secrets", "configs")
+ENVIRONMENTS_KEY: Final = "environments"
+
+
+def _read_project_block(value: Value) -> bool:
+    """Return whether the top-level `x-skep` declares environments, which are read earlier."""
+    entries, report = dict(value.iterate_entries()) if value.is_mapping else {}, value.report
+    if has_environments := entries.pop(ENVIRONMENTS_KEY, None) is not None:
+        report.require_compose()
+    for key, entry in entries.items():
+        if hint := report.suggest(key, [ENVIRONMENTS_KEY]):
+            report.warn(entry.location, f"ignored: unknown key{hint}")
+    if (entries or not has_environments) and not value.node.has_anchor:
+        ignored_value = next(iter(entries.values())) if has_environments else value
+        report.warn(ignored_value.location, r.MISPLACED_BLOCK)
+    return has_environments
 
 
 def _read_version(value: Value) -> str:
@@ -92,6 +107,7 @@ read_document: Final = r.section_of(
     {
         "version": _read_version,
         "name": forces_compose(r.read_text),
+        r.LABEL_BLOCK: _read_project_block,
         "include": forces_compose(r.list_of(_INCLUDE)),
         "services": r.dictionary_of(read_service),
         "networks": _objects_of("networks", _NETWORK),

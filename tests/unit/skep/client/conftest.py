@@ -17,7 +17,7 @@ def docker_config(
 ) -> Path:
     """Return an empty directory that DOCKER_CONFIG names, and unset Docker's other variables."""
     for name in list(os.environ):
-        if name.startswith("DOCKER_") or name in ("NO_COLOR", "SKEP_TOKEN"):
+        if name.startswith("DOCKER_") or name in ("NO_COLOR", "SKEP_ENV", "SKEP_TOKEN"):
             monkeypatch.delenv(name)
     directory = tmp_path_factory.mktemp("docker")
     monkeypatch.setenv("DOCKER_CONFIG", str(directory))

@@ -10,6 +10,11 @@ from skep.client.command_table import ENTRIES, load_command
 from skep.client.core.abbreviations import expand_abbreviations
 
 RECORDS = Path(__file__).parents[4] / "data/releases"
+# These abbreviations have become flags. commands/project/test_environments.py tests their effects.
+PROMOTED = {
+    "exec": {"--e", "--en"},
+    **{f"stack {verb}": {"--env"} for verb in ("config", "deploy", "plan")},
+}
 
 
 def build_parser(name):
@@ -27,6 +32,7 @@ def test_released_abbreviations_select_the_same_flags(path):
         released, actions = text.split(), build_parser(name)._actions
         flags = [flag for action in actions for flag in action.option_strings]
         prefixes = {flag[: end + 1] for flag in released for end in range(2, len(flag))}
+        prefixes -= PROMOTED.get(name, set())
         words = sorted(word for word in prefixes if len(match(word, released)) == 1)
 
         expanded = expand_abbreviations(name, words)

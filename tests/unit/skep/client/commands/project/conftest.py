@@ -28,6 +28,7 @@ def shop(scripted_daemon: ScriptedDaemon, monkeypatch: pytest.MonkeyPatch) -> It
     """Yield the cluster. Its time passes only while a command or the test waits."""
     with capture_logs(), closing(Shop()) as cluster:
         scripted_daemon.responses = ManagerRoutes(scripted_daemon, cluster)
+        scripted_daemon.responses["/version"] = {"Version": "0.5.0"}  # a route of the daemon
         clock = SimpleNamespace(monotonic=cluster.clock.time, sleep=lambda _: cluster.wait(3))
         monkeypatch.setattr(waiting, "time", clock)
         yield cluster

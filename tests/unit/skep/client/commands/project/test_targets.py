@@ -24,7 +24,7 @@ def _deployed(project: Project) -> None:
 def resolve(line: str) -> str:
     entry = ENTRIES["exec"]
     args = CommandParser(entry, load_command(entry)).parse_words(line.split())
-    with resolve_target(connect(args), args, args.target, may_be_container=True) as target:
+    with resolve_target(args, args.target, may_be_container=True) as target:
         return target
 
 

@@ -1,0 +1,1 @@
+"""The environments that a compose file declares (docs/reference/environments.md)."""

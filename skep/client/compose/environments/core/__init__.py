@@ -1,0 +1,1 @@
+"""Decisions about environments: their declarations, their isolation, and previews."""
