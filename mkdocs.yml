@@ -143,6 +143,7 @@ nav:
           - reference/daily-verbs.md
           - reference/init.md
           - reference/deploy-from-source.md
+          - reference/promotion.md
           - reference/services.md
           - reference/readiness.md
           - reference/tasks.md

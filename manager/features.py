@@ -28,6 +28,7 @@ from manager.networks import feature as networks
 from manager.nodes import feature as nodes
 from manager.orchestrator import feature as orchestrator
 from manager.overload import feature as overload
+from manager.promotion import feature as promotion
 from manager.rollouts import feature as rollouts
 from manager.runs import feature as runs
 from manager.scheduler import feature as scheduler
@@ -86,6 +87,7 @@ FEATURES: Final[Sequence[ManagerFeature[AllFeaturesEnv]]] = (
     rollouts.FEATURE,
     autoscale.FEATURE,
     stacks.FEATURE,
+    promotion.FEATURE,
     diagnostics.FEATURE,
     gateway_logs.FEATURE,
     networks.FEATURE,

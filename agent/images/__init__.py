@@ -5,6 +5,7 @@
     tracker_client.py   asks the leader for a peer, across changes of session
     keeper.py           keeps and fetches the local images that the leader orders
     pull.py             pulls a task's image; sources.py tries peers and the registry in turn
+    promotion.py        tags a stored image for another stack
     client.py           fetches from one peer
     server.py           serves peers: stored images, and the pulls in progress (shared_pulls.py)
     documents.py        the manifests and the configuration of an image: export and verification

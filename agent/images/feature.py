@@ -8,6 +8,7 @@ from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
 from agent.hooks import Hooks
 from agent.host.core.addresses import split_host_port
+from agent.images import promotion
 from agent.images.cleanup import routes
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.sharing import ImageSharing
@@ -39,4 +40,4 @@ async def _leave(context: DaemonContext, _node_id: str) -> None:
     await log_failure(stop_keeping(context.engine.containers.images))
 
 
-FEATURE: Final = NodeFeature(_create, _leave, routers=(routes.router,))
+FEATURE: Final = NodeFeature(_create, _leave, routers=(routes.router, promotion.router))

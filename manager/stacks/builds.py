@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from manager.images.core.inventory import ImageInventory
 from manager.images.tracker import ImageTracker
 from manager.raft.proposals import NotLeader
 from manager.routing.env import ClusterEnv
@@ -22,14 +23,20 @@ class BuildPlanEnv(ClusterEnv):
     image_tracker: Callable[[], ImageTracker | None] = lambda: None
 
 
-async def plan_stack_builds(
-    env: BuildPlanEnv, stack: str, request: BuildPlanRequest
-) -> list[PlannedBuild]:
-    """Return the plan of each build. Errors: InvalidArgument, NotLeader."""
+async def wait_for_inventory(env: BuildPlanEnv) -> ImageInventory:
+    """Return the nodes' images, once they have reported to this leader. Errors: NotLeader."""
     tracker = env.image_tracker()
     if tracker is None:
         raise NotLeader
     await tracker.wait_for_reports()
+    return tracker.inventory
+
+
+async def plan_stack_builds(
+    env: BuildPlanEnv, stack: str, request: BuildPlanRequest
+) -> list[PlannedBuild]:
+    """Return the plan of each build. Errors: InvalidArgument, NotLeader."""
+    inventory = await wait_for_inventory(env)
     view = await env.store.read_current()
     # An administrator's build is shared; that of a restricted user is in the stack's namespace.
     namespaces = {get_image_namespace(view, stack, confinement) for confinement in Confinement}
@@ -38,7 +45,7 @@ async def plan_stack_builds(
         nodes = (
             view.nodes.get(held.node_id)
             for visible in (None, namespaces)
-            for held in tracker.inventory.find(repository, digest, visible)
+            for held in inventory.find(repository, digest, visible)
         )
         return any(node is not None and is_live(node) for node in nodes)
 

@@ -26,7 +26,12 @@ from manager.stacks.core.first_starts import (
     list_hazard_task_ids,
     list_interrupted_task_ids,
 )
-from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
+from manager.stacks.core.history import (
+    check_notes,
+    check_source,
+    find_matching_revision,
+    record_notes,
+)
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.new_credentials import record_choice
@@ -128,6 +133,7 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
     stack = request.Spec
     check_stack_spec(stack)
     check_notes(request.Message, request.Commit, request.CheckoutCommit)
+    check_source(request.PromotedFrom)
     check_deadline(request.Deadline)
     if env.rights is not UNRESTRICTED:
         _authorize_secret_access(env.store.view(), env.rights, stack)

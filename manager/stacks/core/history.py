@@ -41,6 +41,8 @@ from skep.api.types.stacks import (
 KEPT_REVISIONS: Final = 10
 """Number of revisions to keep per stack, applied separately to deployed and other revisions."""
 
+_MAX_SOURCE_LENGTH: Final = 300
+_MAX_LATER_COMMITS: Final = 20
 _MESSAGE_IGNORED_WARNING: Final = "there is no new revision, so the message is not recorded"
 
 
@@ -174,6 +176,12 @@ def check_notes(message: str, *commits: str) -> None:
         )
 
 
+def check_source(source: str) -> None:
+    """Reject a promotion's source that does not fit the history. Errors: InvalidArgument."""
+    if len(source) > _MAX_SOURCE_LENGTH or not source.isprintable():
+        raise InvalidArgument(f"PromotedFrom has at most {_MAX_SOURCE_LENGTH} printable characters")
+
+
 def record_notes(
     tx: Transaction,
     stack: str,
@@ -185,6 +193,8 @@ def record_notes(
     commit = request.Commit if isinstance(request, StackDeployRequest) else ""
     if (message or commit) and tx.schema < REVISION_NOTES.schema:
         raise FeatureUnavailable(REVISION_NOTES)
+    if response.IsUnchanged and isinstance(request, StackDeployRequest):
+        _record_later_commit(tx, stack, commit or request.CheckoutCommit)
     if response.IsUnchanged or response.IsAborted:
         warnings = [_MESSAGE_IGNORED_WARNING] if message else []
         return replace(response, Warnings=[*response.Warnings, *warnings])
@@ -195,5 +205,16 @@ def record_notes(
     elif not commit and revision.defaults.includes(CHECKOUT_COMMITS):
         # A commit adds columns to the history, which scripts written for 0.3.0 do not expect.
         commit = request.CheckoutCommit
+    if isinstance(request, StackDeployRequest) and request.PromotedFrom:
+        revision = replace(revision, summary=f"promoted {request.PromotedFrom}: {revision.summary}")
     tx.stack_revisions.update(replace(revision, message=message, commit=commit))
     return response
+
+
+def _record_later_commit(tx: Transaction, stack: str, commit: str) -> None:
+    """Note that the newest revision is also this commit's release, so that it can be promoted."""
+    latest = find_latest(tx, stack)
+    can_store = tx.schema >= FIELDS[StackRevision]["later_commits"]
+    if can_store and latest and commit not in ("", latest.commit, *latest.later_commits):
+        commits = [*latest.later_commits, commit][-_MAX_LATER_COMMITS:]
+        tx.stack_revisions.update(replace(latest, later_commits=commits))

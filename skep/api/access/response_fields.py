@@ -361,6 +361,10 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceCreateResponse": classify("ID", Warnings=MESSAGE),
         "ServiceUpdateResponse": classify(Warnings=MESSAGE),
     },
+    "skep.api.types.promotion": {
+        "ReleasedImage": classify("Image Labels"),
+        "StackRelease": classify("Stack ClusterID Images Commits Problems"),
+    },
     "skep.api.types.stack_builds": {
         "DeployedBuild": classify("Digest Label Records"),
         "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed"),

@@ -57,6 +57,7 @@ _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
 _DATA_OWNERS: Final = MinRelease("0.5.0", "removals of volumes and changes of snapshots")
 _REVOCATIONS: Final = MinRelease("0.5.0", "revocations of secrets")
 _SINGLE_VARIABLES: Final = MinRelease("0.5.0", "rotations of one variable")
+_PROMOTIONS: Final = MinRelease("0.5.0", "promotions of releases")
 _KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
 _WIREGUARD: Final = MinRelease("0.4.0", "WireGuard settings")
 _TLS_PORTS: Final = MinRelease("0.4.0", "new CAs for the TLS port")
@@ -169,6 +170,7 @@ SKEP_OPERATIONS: Final = (
     Operation("ClusterImagePrune", "POST /cluster/images/prune", "delete", "image", MANAGER, level=FILTERED, since=_IMAGE_PRUNES),
     Operation("VolumeStep", "POST /skep/volumes/step", "update", "volume", EVERY_NODE, STREAM),
     Operation("NodeImageList", "GET /skep/images", "list", "image", EVERY_NODE, level=FILTERED),
+    Operation("NodeImagePromote", "POST /skep/images/promote", "export", "image", EVERY_NODE, level=FILTERED),
     Operation("NodeImagePrune", "POST /skep/images/prune", "delete", "image", EVERY_NODE, level=FILTERED),
 
     Operation("KeptLogList", "GET /cluster/kept-logs", "logs", "service", MANAGER, level=FILTERED),
@@ -229,6 +231,8 @@ SKEP_OPERATIONS: Final = (
     # A plan reveals whether a secret matches the data sent, so it needs the same right as a deploy.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, level=TARGET, since=_STACKS),
     Operation("StackBuildPlan", "POST /stacks/{name}/builds/plan", "update", "stack", LEADER, level=TARGET, since=_BUILDS),
+    Operation("StackRelease", "GET /stacks/{name}/release", "inspect", "stack", LEADER, level=TARGET),
+    Operation("StackImagePromote", "POST /stacks/{name}/images/promote", "update", "stack", LEADER, level=TARGET, since=_PROMOTIONS),
     Operation("StackBuild", "POST /skep/build", "create", "build", ANY_NODE, HIJACK, level=FILTERED),
     Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, level=TARGET, since=_STACKS),
     Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, level=TARGET, since=_ROLLBACK_PLANS),

@@ -115,6 +115,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     SkipCanary: update services directly, skipping canary and blue-green rollouts.
     Message, Commit: notes for the history. An empty Commit falls back to CheckoutCommit, unless
     the stack uses the 0.3.0 defaults.
+    PromotedFrom: the release whose images Spec has, in words, for the history.
     PlanID: deploy only if the changes still match this plan.
     Defaults: switch the stack to these defaults. If unset, a new stack gets the newest defaults.
     RestoreSecrets: whether a secret may revert to a value that a rotation has replaced. If
@@ -136,6 +137,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Message: str = ""
     Commit: str = ""
     CheckoutCommit: str = ""
+    PromotedFrom: str = ""
     Replace: bool = False
     SkipCanary: bool = False
     PlanID: str = ""

@@ -19,6 +19,7 @@ _FLAGS_BY_COMMAND: Final[Mapping[str, Mapping[str, str]]] = {
     "service logs": {"--tai": "--tail"},
     "stack config": {"--e": "--env-file", "--en": "--env-file"},
     "stack deploy": {
+        "--f": "--format",
         "--m": "--message",
         "--e": "--env-file",
         "--en": "--env-file",

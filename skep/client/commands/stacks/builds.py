@@ -15,6 +15,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError
+from skep.api.types.promotion import ImagePromotion
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest, StackPlan, StackSpec
 from skep.client.builds.order import order_builds
@@ -43,11 +44,14 @@ class StackBuilds:
 
     pinned:  the services that keep an image from an earlier build.
     notes:   lines that say why an image is not built.
+    promotion, source:  with --from, the local images to take, and their release in words.
     """
 
     pending: list[PendingBuild] = field(default_factory=list)
     pinned: list[ServiceSpec] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    promotion: ImagePromotion | None = None
+    source: str = ""
 
     def list_services(self) -> list[ServiceSpec]:
         """Return all services with built images; those that wait have their placeholder."""
@@ -120,7 +124,7 @@ def build_images(
     """
     from skep.client.builds.run import run_builds  # noqa: PLC0415 - only builds need threads
 
-    _check_plan(api, args, request, builds)
+    check_plan(api, args, request, builds)
     results = run_builds(api, args, builds.pending)
     services = (s for b, r in zip(builds.pending, results, strict=True) for s in b.pin(r))
     built = replace(request, Spec=with_services(request.Spec, services))
@@ -129,13 +133,14 @@ def build_images(
     # The user's plan has placeholders. If that plan still holds after the one with real digests
     # was made, both describe the same change, and the managers can check the latter.
     built = replace(built, PlanID=_fetch_plan(api, built).ID)
-    _check_plan(api, args, request, builds)
+    check_plan(api, args, request, builds)
     return built
 
 
-def _check_plan(
+def check_plan(
     api: ApiClient, args: argparse.Namespace, request: StackDeployRequest, builds: StackBuilds
 ) -> None:
+    """Stop a request that the managers would refuse, before any costly step. Errors: SkepError."""
     plan = builds.describe(downgrade_busy_error(_fetch_plan(api, request), args))
     stack = request.Spec.Name
     if plan.Errors:

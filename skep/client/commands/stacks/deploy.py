@@ -142,6 +142,12 @@ def _add_build_flags(parser: argparse.ArgumentParser) -> None:
         "--pull", action="store_true", help="build again, with the newest base images"
     )
     parser.add_argument("--no-cache", action="store_true", help="build again, without the cache")
+    parser.add_argument(
+        "--from",
+        dest="promote_from",
+        metavar="ENV",
+        help="build nothing, and use the images that this environment or stack runs",
+    )
 
 
 def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
@@ -188,10 +194,14 @@ def _build_request(
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
     lookup, builds, built = ImageLookup(api, auth), None, []
-    if loaded.builds:
+    if loaded.builds or args.promote_from is not None:
         from skep.client.commands.stacks.builds import plan_builds, with_services  # noqa: PLC0415 - also slow
+        from skep.client.commands.stacks.promotion import plan_promotion  # noqa: PLC0415 - also slow
 
-        builds = plan_builds(api, args, stack, loaded.builds, lookup)
+        if args.promote_from is None:
+            builds = plan_builds(api, args, stack, loaded.builds, lookup)
+        else:
+            builds = plan_promotion(api, args, stack, loaded.builds)
         built = builds.list_services()
         stack = with_services(stack, built)
         print_lines(() if args.quiet else builds.notes, sys.stderr)
@@ -213,6 +223,7 @@ def _build_request(
         DataFrom=data_source,
         Notes=[*loaded.notes],
         ShowsNotes=shows_notes(args),
+        PromotedFrom=builds.source if builds else "",
     )
     return with_commit(request, args, settings.DeployedCommit), loaded, builds
 
@@ -321,6 +332,10 @@ def _deploy(args: argparse.Namespace) -> int:
         from skep.client.commands.stacks.builds import build_images  # noqa: PLC0415 - slow to import
 
         request = build_images(api, args, request, builds)
+    elif builds is not None and builds.promotion:
+        from skep.client.commands.stacks.promotion import copy_images  # noqa: PLC0415 - also slow
+
+        copy_images(api, args, request, builds.promotion)
     exit_code = _start_and_wait(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
     if exit_code == ExitCode.OK:
         print_warnings(_fetch_certificate_errors(api, request.Spec))

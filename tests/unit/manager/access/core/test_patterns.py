@@ -1,5 +1,7 @@
 """A scope that owns stacks by pattern: overlaps, takeovers, rights, history and older releases."""
 
+from functools import partial
+
 import pytest
 
 from manager.access.audit import restrict_query
@@ -120,9 +122,10 @@ def test_pattern_gets_no_earlier_events_or_audit_records(teams):
     apply(teams, previews="pr-* pr-1")
     query = restrict_query(AuditQuery(limit=9), build_rights(teams.policy, "previews"))
     own_id, indexes = get_scope_id(teams.view, "pr-2"), map_inherited_indexes(teams.view)
+    record = partial(AuditRecord, ID="1", Time="1", Operation="StackDeploy", Result="ok")
     cases = [("pr-2", own_id), ("pr-2", ""), ("shop", own_id)]
 
-    shown = [c for c in cases if query.matches(AuditRecord(Time="1", Stack=c[0], ScopeID=c[1]))]
+    shown = [c for c in cases if query.matches(record(Stack=c[0], ScopeID=c[1]))]
 
     assert shown == [("pr-2", own_id)]
     assert indexes["pr-1"] < 0 < indexes["pr-2"]

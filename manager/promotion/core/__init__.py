@@ -1,0 +1,1 @@
+"""The decisions of a promotion, without I/O."""

@@ -1,0 +1,161 @@
+"""Choose the image of each service, and the commit, for a deploy of another stack's release."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from msgspec.structs import replace
+
+from skep.api.errors import Conflict
+from skep.api.labels.table.databases import MEMBER_PROGRAM
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.promotion import PromotedImage, ReleasedImage, StackRelease
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import DIRTY_SUFFIX, IMAGE_LABEL, StackSpec
+from skep.api.types.tasks import Placement
+
+_SHORT_COMMIT_LENGTH: Final = 7
+
+
+class PromotionRefused(Conflict):
+    """A stack's release cannot be promoted, and nothing was changed."""
+
+    def __init__(self, source: str, reasons: Collection[str]) -> None:
+        super().__init__("\n  ".join([f"cannot promote stack {source}:", *reasons]))
+
+
+def choose_commit(release: StackRelease, expected: str) -> str:
+    """Return the commit to record, given the checkout's or --commit. Errors: PromotionRefused."""
+    if not expected:
+        return next(reversed(release.Commits), "")
+    # Changes in this checkout affect only the settings; those in the source's may be in its images.
+    if {expected, expected.removesuffix(DIRTY_SUFFIX)}.intersection(release.Commits):
+        return expected
+    for commit in release.Commits if len(expected) >= _SHORT_COMMIT_LENGTH else ():
+        if commit.startswith(expected) and not commit.endswith(DIRTY_SUFFIX):
+            return commit
+    actual = next(reversed(release.Commits), "")
+    state = (
+        f"it runs the commit {actual}, not" if actual else "its commit is unknown, and may not be"
+    )
+    reason = (
+        f"{state} {expected}: deploy this checkout there first. To promote its images anyway, "
+        f"with this checkout's settings, add --commit={actual}"
+    )
+    raise PromotionRefused(release.Stack, [reason])
+
+
+@dataclass(kw_only=True)
+class ImageChoice:
+    """Pins a stack's services to a release.
+
+    deployed:   the images that the stack itself runs.
+    built:      the services whose images the compose file builds.
+    platforms:  by service, the platforms of the nodes that could run it.
+    copies:     the chosen images that no registry has.
+    """
+
+    release: StackRelease
+    deployed: Mapping[str, ReleasedImage]
+    built: Collection[str]
+    platforms: Mapping[str, Collection[str]]
+    copies: list[PromotedImage] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    def pin_services(self, stack: StackSpec) -> list[ServiceSpec]:
+        """Return all services with a digest. Errors: PromotionRefused with all reasons."""
+        keys = [service.Name.removeprefix(f"{stack.Name}_") for service in stack.Services]
+        if self.release.Images.keys().isdisjoint(keys):
+            raise PromotionRefused(self.release.Stack, ["it has none of this file's services"])
+        services, errors = [], []
+        for key, service in zip(keys, stack.Services, strict=True):
+            try:
+                services.append(self._pin(key, service))
+            except Conflict as error:
+                errors.append(f"service {key}: {error.message}")
+        if errors:
+            raise PromotionRefused(self.release.Stack, errors)
+        return services
+
+    def _pin(self, key: str, service: ServiceSpec) -> ServiceSpec:
+        source, image = self.release.Stack, self.release.Images.get(key)
+        if image is None:
+            return self._keep(key, service, f"{source} lacks it")
+        if image.IsMember != _is_member(service):
+            failover = "with" if image.IsMember else "without"
+            return self._keep(key, service, f"{source} runs it {failover} failover")
+        own, other = _get_reference(service), parse_normalized(image.Image)
+        is_same_build = service.Name in self.built and bool(image.Labels)
+        if not is_same_build and own.name != other.name:
+            return self._keep(key, service, f"{source} runs it with {other.familiar_name}")
+        if not other.digest:
+            raise Conflict(
+                f"{source} runs {other.familiar} without a digest, so its nodes may differ: "
+                "deploy it again while the tag can be resolved"
+            )
+        self._check_platforms(service, image)
+        chosen = own.with_digest(other.digest) if is_same_build else other
+        if own.tag != chosen.tag or own.digest not in ("", chosen.digest):
+            self.warnings.append(
+                f"service {key} gets {chosen.familiar} from {source}, not the file's {own.familiar}"
+            )
+            service = replace(service, Labels={**service.Labels, IMAGE_LABEL: chosen.familiar})
+        if image.IsLocal or chosen.name != other.name:
+            self.copies.append(PromotedImage(Service=key, Image=chosen.familiar))
+        return _with_image(service, replace(image, Image=chosen.familiar))
+
+    def _keep(self, key: str, service: ServiceSpec, reason: str) -> ServiceSpec:
+        """Pin a service that the release has no image for. The application's code must not lag."""
+        own, image = _get_reference(service), self.deployed.get(key)
+        if service.Name in self.built and not _is_member(service):
+            raise Conflict(
+                f"the file builds its image, but {reason}: deploy this build there first, if need "
+                "be with `replicas: 0`"
+            )
+        if own.digest:
+            return service
+        if image is not None and image.IsMember == _is_member(service):
+            running = parse_normalized(image.Image)
+            if running.digest and (running.name, running.tag) == (own.name, own.tag):
+                self.warnings.append(f"service {key} keeps its own image, since {reason}")
+                return _with_image(service, image)
+        remedy = "use failover there too" if _is_member(service) else "write its digest in the file"
+        raise Conflict(
+            f"{reason}, and a promotion neither builds nor looks up {own.familiar}: {remedy}, or "
+            "deploy once without --from"
+        )
+
+    def _check_platforms(self, service: ServiceSpec, image: ReleasedImage) -> None:
+        """Require all platforms that a build would have, and one for an image from a registry."""
+        offered = {platform.Architecture or "arm" for platform in image.Platforms}
+        needed = self.platforms.get(service.Name, ())
+        missing = [platform for platform in needed if platform.split("/")[1] not in offered]
+        if offered and missing and (image.Labels or len(missing) == len(needed)):
+            raise Conflict(
+                f"its image in {self.release.Stack} lacks {', '.join(missing)}: let that stack use "
+                "such a node and deploy it again, or limit the service by `platform` or constraints"
+            )
+
+
+def _get_reference(service: ServiceSpec) -> Reference:
+    assert service.TaskTemplate.ContainerSpec is not None
+    return parse_normalized(service.TaskTemplate.ContainerSpec.Image).with_default_tag()
+
+
+def _is_member(service: ServiceSpec) -> bool:
+    assert service.TaskTemplate.ContainerSpec is not None
+    return MEMBER_PROGRAM in service.TaskTemplate.ContainerSpec.Command
+
+
+def _with_image(service: ServiceSpec, image: ReleasedImage) -> ServiceSpec:
+    template = service.TaskTemplate
+    assert template.ContainerSpec is not None
+    placement = template.Placement or Placement()
+    template = replace(
+        template,
+        ContainerSpec=replace(template.ContainerSpec, Image=image.Image),
+        Placement=replace(placement, Platforms=placement.Platforms or image.Platforms),
+    )
+    return replace(service, Labels={**image.Labels, **service.Labels}, TaskTemplate=template)

@@ -1,0 +1,95 @@
+"""The image that a promotion gives each service, and the commit that it records."""
+
+import pytest
+from msgspec.structs import replace
+
+from skep.api.labels.table.databases import MEMBER_PROGRAM
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.nodes import Platform
+from skep.api.types.promotion import ReleasedImage, StackRelease
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackSpec
+from skep.api.types.tasks import TaskSpec
+from skep.client.builds.core.promotion import ImageChoice, PromotionRefused, choose_commit
+
+NEW, OLD = f"@sha256:{'a' * 64}", f"@sha256:{'b' * 64}"
+PULLED = ReleasedImage(Image=f"postgres:17{NEW}", Platforms=[Platform("amd64", "linux")])
+BUILT = replace(PULLED, Image=f"test-db:latest{NEW}", Labels={"skep.built-from": "x"}, IsLocal=True)
+MEMBER = replace(BUILT, IsMember=True)
+OWN_MEMBER = replace(MEMBER, Image=f"shop-db:latest{OLD}")
+
+
+def pin(image, source, own=None, platforms=("linux/amd64",)):
+    """Return the image of `db`, and the numbers of copies and warnings."""
+    command = [MEMBER_PROGRAM] if image == "member" else []
+    is_built = image in ("member", "built")
+    containers = {
+        "shop_db": ContainerSpec(Image="shop-db" if is_built else image, Command=command),
+        "shop_other": ContainerSpec(Image="postgres:17"),
+    }
+    images = {"other": PULLED} | ({"db": source} if source else {})
+    choice = ImageChoice(
+        release=StackRelease(Stack="test", ClusterID="", Images=images),
+        deployed={"db": own} if own else {},
+        built=["shop_db"] if is_built else [],
+        platforms={"shop_db": platforms},
+    )
+    specs = [
+        ServiceSpec(Name=n, TaskTemplate=TaskSpec(ContainerSpec=c)) for n, c in containers.items()
+    ]
+    db, _ = choice.pin_services(StackSpec(Name="shop", Services=specs))
+    return db.TaskTemplate.ContainerSpec.Image, len(choice.copies), len(choice.warnings)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        (("built", BUILT), (f"shop-db:latest{NEW}", 1, 0)),
+        (("member", MEMBER, OWN_MEMBER), (f"shop-db:latest{NEW}", 1, 0)),
+        (("member", PULLED, OWN_MEMBER), (OWN_MEMBER.Image, 0, 1)),
+        (("postgres:17", PULLED, None, ["linux/amd64", "linux/arm64"]), (PULLED.Image, 0, 0)),
+        (("postgres:16", PULLED), (PULLED.Image, 0, 1)),
+        (("postgres:17", MEMBER, PULLED), (PULLED.Image, 0, 1)),
+        ((f"mysql{OLD}", PULLED), (f"mysql{OLD}", 0, 0)),
+    ],
+)
+def test_service_gets_a_known_digest(arguments, expected):
+    assert pin(*arguments) == expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        (("built", None, BUILT), "test lacks it"),
+        (("built", PULLED), "runs it with postgres"),
+        (("built", MEMBER), "with failover"),
+        (("member", BUILT, replace(OWN_MEMBER, IsMember=False)), "use failover there too"),
+        (("postgres:18", None, PULLED), "neither builds nor looks up"),
+        (("postgres:17", ReleasedImage(Image="postgres:17")), "without a digest"),
+        (("built", BUILT, None, ["linux/amd64", "linux/arm64"]), "lacks linux/arm64"),
+        (("postgres:17", PULLED, None, ["linux/arm64"]), "lacks linux/arm64"),
+    ],
+)
+def test_service_without_a_fitting_image_is_refused(arguments, error):
+    with pytest.raises(PromotionRefused, match=error):
+        pin(*arguments)
+
+
+def choose(commits, expected):
+    return choose_commit(
+        StackRelease(Stack="t", ClusterID="", Images={}, Commits=commits), expected
+    )
+
+
+@pytest.mark.parametrize(
+    ("expected", "recorded"),
+    [("", "b"), ("b", "b"), ("b-dirty", "b-dirty"), ("1234567", "123456789")],
+)
+def test_commit_of_the_source_is_recorded(expected, recorded):
+    assert choose(["123456789", "b"], expected) == recorded
+
+
+@pytest.mark.parametrize("commits", [[], ["b"], ["1234567-dirty"]])
+def test_other_or_unknown_commit_is_refused(commits):
+    with pytest.raises(PromotionRefused, match=f"add --commit={''.join(commits)}$"):
+        choose(commits, "1234567")
