@@ -182,6 +182,7 @@ nav:
           - reference/signed-images.md
       - Secrets:
           - reference/secrets.md
+          - reference/sealed-secrets.md
           - reference/vault.md
           - reference/identity.md
       - Access and security:

@@ -12,6 +12,7 @@
     retention_loop.py                     removes older versions
     core/                                 decisions about versions, their expiry, and reloads
     generate/  vault/  drivers/           one package for each source
+    sealed/                               encrypts values for a project's files; a deploy opens them
 
 A *source* supplies the value of a secret that has no data: a generator, Vault or a driver plugin.
 

@@ -13,6 +13,7 @@ from manager.loops.controller import run_on_demand
 from manager.loops.term import Term
 from manager.secrets import routes
 from manager.secrets.retention_loop import RetentionLoop
+from manager.secrets.sealed import routes as sealed_routes
 from manager.secrets.sources import SourceClient, SourceLoopEnv, create_source_loops
 from manager.state.core.table_types import Table
 from manager.state.core.tables import CONFIGS, SECRETS
@@ -51,4 +52,6 @@ def _retain_versions(term: Term, table: Table[T]) -> Loop:
     return partial(run_on_demand, term.store, table, is_older_version, loop.run)
 
 
-FEATURE: Final = ManagerFeature(routers=(routes.router,), start_term=_start_term)
+FEATURE: Final = ManagerFeature(
+    routers=(routes.router, sealed_routes.router), start_term=_start_term
+)

@@ -41,6 +41,7 @@ from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
+from skep.api.labels.table.secrets import SEALED
 from skep.api.types.contents import RevokedVersion, RevokeResponse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -99,7 +100,8 @@ def _select_values(tx: Transaction, target: Secret, subject: str) -> tuple[set[b
         raise Conflict(
             f"{subject} has the present value: first replace it with `skep secret rotate {name}`"
         )
-    values = map_secret_values(target.spec.Data).keys()
+    is_sealed = SEALED.is_set(target.spec.Labels)
+    values = map_secret_values(target.spec.Data, only_credentials=not is_sealed).keys()
     kept = {present[value] for value in values & present.keys()}
     warning = (
         "not revoked, because the current version has the same value: "

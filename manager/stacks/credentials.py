@@ -43,6 +43,7 @@ from manager.state.queries.secret_versions import (
     get_number,
     get_original_name,
     list_older_versions,
+    list_versions,
 )
 from manager.state.queries.stacks import list_services
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
@@ -51,6 +52,7 @@ from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
+from skep.api.labels.table.secrets import SEALED, SealedForm
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
@@ -65,6 +67,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     Errors:  Conflict if an edited env file still contains a value that has been rotated.
     """
     tx, name = changeset.tx, current.spec.Name
+    is_sealed = SEALED.is_set(spec.Labels)
     is_stack_file_value = (
         spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
     )
@@ -72,10 +75,10 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         find_superseded_version(tx.secrets, current, spec.Data) if is_stack_file_value else 0
     )
     if is_stack_file_value and not stale_version and changeset.restores_secrets is not True:
-        _reject_stale_variables(changeset, current, spec.Data)
+        _reject_stale_variables(changeset, current, spec)
     if (
         not stale_version
-        or not _should_keep_secrets(changeset)
+        or not _should_keep_secrets(changeset, is_sealed=is_sealed)
         or _changes_only_settings(changeset, current, spec.Data)
         or _has_rotation_failed(changeset, current, spec.Data)
     ):
@@ -92,12 +95,29 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         f"secret {name}",
         f"the file's value is outdated and is not deployed: it is that of version {stale_version}. "
         f"The services keep the present value, version {get_number(tx.secrets, current)}",
-        f"put the present value into the file, or declare the secret `external`. {way_back}",
+        f"{'seal' if is_sealed else 'put'} the present value into the file, or declare the secret "
+        f"`external`. {way_back}",
     )
     if current.spec.Driver is not None:  # keep the current labels, which configure the driver
         return current.spec
     labels = inherit_labels(spec.Labels, current.spec.Labels)
     return replace(current.spec, Labels=labels)
+
+
+def reject_stale_return(changeset: Changeset, spec: SecretSpec) -> None:
+    """Reject a pruned sealed secret that returns with an outdated value. Errors: Conflict."""
+    if not SEALED.is_set(spec.Labels) or changeset.restores_secrets:
+        return
+    rows = changeset.tx.secrets
+    for last in list_versions(rows, spec.Name)[-1:]:
+        if changeset.owns(last.spec.Labels) and (
+            find_superseded_version(rows, last, spec.Data)
+            or list_reverted_variables(rows, last, spec.Data)
+        ):
+            raise Conflict(
+                "its file has a value that was replaced before the secret was removed: seal the "
+                "present value, or add --restore-secrets to return to the old one"
+            )
 
 
 def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
@@ -247,18 +267,24 @@ def add_registry_auth_hazards(changeset: Changeset, request: StackDeployRequest)
         changeset.hazards.append(hazard)
 
 
-def _reject_stale_variables(changeset: Changeset, current: Secret, data: bytes) -> None:
+def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretSpec) -> None:
     """Reject an env file that has both new edits and credentials from before a rotation."""
-    tx = changeset.tx
-    if data == current.spec.Data or not _is_env_file(tx, current):
+    tx, data, form = changeset.tx, spec.Data, SEALED.find(spec.Labels)
+    if data == current.spec.Data or not (form is SealedForm.VARIABLES or _is_env_file(tx, current)):
         return
     older = list_older_versions(tx.secrets, current.spec.Name)
     names = list_reverted_variables(tx.secrets, current, data)
-    if names and not any(_has_rotation_failed(changeset, current, v.spec.Data) for v in older):
+    for version in older:
+        if names and _has_rotation_failed(changeset, current, version.spec.Data):
+            # A sealed file may return only to the values that the services still run with.
+            changed = list_changed_variables(version.spec.Data, data) if form else []
+            names = [name for name in names if name in changed]
+    if names:
         reject_revoked_data(tx, changeset.stack, data)  # no flag brings such a value back
         raise Conflict(
-            f"its file has values that a rotation has replaced ({join_variable_names(names)}): put "
-            "the present values into the file, or add --restore-secrets to return to the old ones"
+            f"its file has values that a rotation has replaced ({join_variable_names(names)}): "
+            f"{'seal' if form else 'put'} the present values into the file, or add "
+            "--restore-secrets to return to the old ones"
         )
 
 
@@ -279,16 +305,16 @@ def _is_database_password(tx: Transaction, current: Secret) -> bool:
 
 
 def _is_env_file(tx: Transaction, current: Secret) -> bool:
-    return any(
+    return SEALED.find(current.spec.Labels) is SealedForm.VARIABLES or any(
         source.name == current.spec.Name
         for service in _list_consumers(tx, current)
         for source in find_env_files(service.spec.TaskTemplate, service.spec.Labels)
     )
 
 
-def _should_keep_secrets(changeset: Changeset) -> bool:
+def _should_keep_secrets(changeset: Changeset, *, is_sealed: bool = False) -> bool:
     if changeset.restores_secrets is None:
-        return changeset.defaults.includes(KEPT_SECRETS)
+        return is_sealed or changeset.defaults.includes(KEPT_SECRETS)
     return not changeset.restores_secrets
 
 

@@ -44,6 +44,7 @@ from manager.stacks.image_volumes import warn_of_unfetched_mounts
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
 from manager.stacks.phases import divide_into_steps, simulate_steps
 from manager.stacks.same_node import check_same_node
+from manager.stacks.sealed_secrets import open_sealed_secrets
 from manager.stacks.transitions import start_revision
 from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.query import View
@@ -135,6 +136,10 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
     check_notes(request.Message, request.Commit, request.CheckoutCommit)
     check_source(request.PromotedFrom)
     check_deadline(request.Deadline)
+    request, errors = await open_sealed_secrets(env, request)
+    if errors:
+        raise StackRefused(stack.Name, errors)
+    stack = request.Spec
     if env.rights is not UNRESTRICTED:
         _authorize_secret_access(env.store.view(), env.rights, stack)
         await _preauthorize(env, request)

@@ -18,7 +18,12 @@ from manager.secrets.distribute import check_gateway_tls_use
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec, check_changed_labels
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
-from manager.stacks.credentials import add_secret_hazard, add_variable_hazards, keep_rotated_value
+from manager.stacks.credentials import (
+    add_secret_hazard,
+    add_variable_hazards,
+    keep_rotated_value,
+    reject_stale_return,
+)
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent
@@ -59,6 +64,7 @@ def put_secret_or_config(changeset: Changeset, kind: SecretOrConfigKind[Any], sp
         spec = keep_rotated_value(changeset, current, spec)
     if current is None and isinstance(spec, SecretSpec):
         reject_revoked_data(changeset.tx, changeset.stack, spec.Data)
+        reject_stale_return(changeset, spec)
     kind.check(spec)
     check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]

@@ -118,7 +118,7 @@ def replace_variable(content: bytes, name: str, value: str) -> bytes:
     if text.lstrip().startswith("{"):
         fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
         return msgspec.json.encode({**fields, name: value})
-    written = value if _BARE_VALUE.fullmatch(value) else f'"{value.translate(_QUOTING)}"'
+    written = _quote(value)
     parts, position = [], 0
     for assignment, source in _iter_with_sources(text):
         start = _match_end(_BLANK, text, position)
@@ -126,6 +126,27 @@ def replace_variable(content: bytes, name: str, value: str) -> bytes:
         parts += [text[position:start], head + written if assignment.name == name else source]
         position = start + len(source)
     return "".join([*parts, text[position:]]).encode()
+
+
+def format_env_secret(variables: Mapping[str, str]) -> bytes:
+    """Return a secret that has exactly these variables. Errors: InvalidArgument."""
+    total_bytes = 0
+    for count, (name, value) in enumerate(variables.items(), 1):
+        if not is_variable_name(name):
+            raise InvalidArgument("a variable's name has only letters, digits and _ . -")
+        total_bytes += len(f"{name}={value}".encode())
+        if violation := _find_violation(name, value, count, total_bytes):
+            raise InvalidArgument(violation)
+    return "".join(f"{name}={_quote(value)}\n" for name, value in variables.items()).encode()
+
+
+def is_variable_name(text: str) -> bool:
+    """Return whether an env file can have a variable of this name."""
+    return _NAME.fullmatch(text) is not None
+
+
+def _quote(value: str) -> str:
+    return value if _BARE_VALUE.fullmatch(value) else f'"{value.translate(_QUOTING)}"'
 
 
 def _match_end(pattern: re.Pattern[str], text: str, position: int) -> int:

@@ -30,6 +30,7 @@ from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
+from manager.state.objects.sealing_key import SealingKey
 from manager.state.objects.secret import Revocation, SyncProblem
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.stack import StackRevision
@@ -191,6 +192,12 @@ def _admit_revocation(review: Review, old: Revocation | None, new: Revocation | 
         review.rights.require("delete", "secret", revocation.owner, revocation.name)
 
 
+def _admit_sealing_key(review: Review, old: SealingKey | None, _new: SealingKey | None) -> None:
+    """Accept only the cluster's first key, which the first sealed value creates."""
+    if old is not None or len(review.tx.sealing_keys) > 1:
+        raise AdminRequired(review.rights.user, "a change of the sealing keys")
+
+
 def _admit_service_child(
     review: Review, old: Revision | Rollout | Task | None, new: Revision | Rollout | Task | None
 ) -> None:
@@ -211,6 +218,7 @@ _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "config": admit_secret_or_config,
     "sync_problem": _admit_sync_problem,
     "revocation": _admit_revocation,
+    "sealing_key": _admit_sealing_key,
     "service": admit_service,
     "claim": _admit_claim,
     "volume_operation": _admit_volume_operation,

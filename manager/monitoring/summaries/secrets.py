@@ -31,6 +31,7 @@ from manager.state.queries.secret_versions import (
     list_versions,
 )
 from manager.state.refs import resolve
+from skep.api.labels.table.secrets import SEALED
 from skep.api.types.summaries import SecretSummary, SummaryPage
 from skep.process.times import to_api_time
 
@@ -59,7 +60,7 @@ def _render(view: View, label_uses: LabelUses, secret: Secret) -> SecretSummary:
         Name=secret.spec.Name,
         Stack=get_owner(secret),
         Version=get_number(view.secrets, secret),
-        Source="" if source is None else source.name,
+        Source=source.name if source else "sealed" if SEALED.is_set(secret.spec.Labels) else "",
         Services=_count_services(view, label_uses, secret),
         CreatedAt=to_api_time(get_current_since_ns(secret)),
         ExpiresAt="" if expiry is None else to_api_time(expiry.end_ns),

@@ -27,6 +27,7 @@ from manager.state.queries.secret_versions import (
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.container_templates import SAMPLE_CONTEXT, TEMPLATE_NAME, build_expander
 from skep.api.errors import Conflict
+from skep.api.sealed_values import has_sealed_value
 from skep.api.templates.errors import CallError, TemplateError
 from skep.api.templates.execute import render
 from skep.api.templates.limits import Budget
@@ -45,6 +46,11 @@ def check_secret_spec(spec: SecretSpec, *, needs_data: bool = True) -> None:
     """Reject an invalid secret. Driver settings are not checked here. Errors: InvalidSpec."""
     check_file_name(spec.Name)
     _check_templating(spec.Templating, spec.Data, is_secret=True)
+    if has_sealed_value(spec.Data):
+        raise InvalidSpec(
+            "the content is sealed, and services would get it unopened: name the file with "
+            "`sealed: FILE` in the compose file, and run `skep deploy`"
+        )
     if needs_data:
         _check_size("secret", spec.Data, SECRET_LIMIT_BYTES)
     check_storable(spec)

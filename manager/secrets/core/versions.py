@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Collection, Mapping, Sequence
+from itertools import accumulate
 from typing import Final
 
 from msgspec.structs import replace
@@ -41,7 +42,7 @@ from manager.state.queries.secret_versions import (
     is_older_version,
     list_versions,
 )
-from skep.api.labels.table.secrets import KEEP_ALL, KEEP_VERSIONS
+from skep.api.labels.table.secrets import KEEP_ALL, KEEP_VERSIONS, SEALED
 from skep.api.types.contents import Cause
 
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]
@@ -52,6 +53,8 @@ _MAX_RECORDS: Final = 10
 MAX_REMOVED_VALUES: Final = 50
 """Maximum number of digests per name, applied separately to rotated values and to all others."""
 _MAX_REMOVED_VARIABLES: Final = 100
+_MAX_SEALED_DIGESTS: Final = 1000
+"""A sealed secret keeps older values too, up to this many digests: Git keeps its lines for good."""
 _VARIABLES_SCHEMA: Final = FIELDS[RemovedValue]["variables"]
 
 DEFAULT_KEEP_COUNT: Final = 10
@@ -155,7 +158,7 @@ def find_superseded_version(rows: Rows[Secret], current: Secret, data: bytes) ->
     A newer value that was rolled back does not count, because redeploying it would not undo a
     rotation.
     """
-    versions = list_versions(rows, current.spec.Name)
+    versions = list_versions(rows, get_original_name(current))
     creation_order = {v.id: (v.meta.created_ns, v.records[0].number) for v in versions}
     matches = [creation_order[v.id] for v in versions if hmac.compare_digest(v.spec.Data, data)]
     matches += [
@@ -169,7 +172,8 @@ def find_superseded_version(rows: Rows[Secret], current: Secret, data: bytes) ->
 
 def list_reverted_variables(rows: Rows[Secret], current: Secret, data: bytes) -> list[str]:
     """Return the variables to which an env file gives a value that has been replaced."""
-    versions, present = list_versions(rows, current.spec.Name), parse_or_empty(current.spec.Data)
+    versions = list_versions(rows, get_original_name(current))
+    present = parse_or_empty(current.spec.Data)
     replaced = {text for version in versions for text in _list_replaced_values(version, versions)}
     removed = [value for version in versions for value in version.removed_values if value.variables]
     valid = {text for item in present.items() for text in list_secret_values(*item)}
@@ -197,7 +201,9 @@ def _list_replaced_values(version: Secret, versions: Sequence[Secret]) -> set[st
     record, successor = min(later, key=lambda item: item[0].number)
     if record.cause is Cause.ROLLBACK:
         return set()
-    is_rotation = record.cause is not Cause.STACK_DEPLOY or any(
+    # A user seals a value because it is secret, so a new line counts like a rotation.
+    is_rotation = record.cause is not Cause.STACK_DEPLOY or SEALED.is_set(successor.spec.Labels)
+    is_rotation = is_rotation or any(
         value.is_rotated and number < value.number < record.number  # it was removed first
         for other in versions
         for value in other.removed_values
@@ -225,12 +231,18 @@ def merge_removed_values(
         )
         values.append(value)
     # Frequent rotations must not evict the original value, which a stack file may hold for years.
-    return [*_select_newest(values, is_rotated=False), *_select_newest(values, is_rotated=True)]
+    max_digests = _MAX_SEALED_DIGESTS if SEALED.is_set(survivor.spec.Labels) else 0
+    return [
+        *_select_newest([value for value in values if not value.is_rotated], max_digests),
+        *_select_newest([value for value in values if value.is_rotated], max_digests),
+    ]
 
 
-def _select_newest(values: Sequence[RemovedValue], *, is_rotated: bool) -> list[RemovedValue]:
-    selected = [value for value in values if value.is_rotated is is_rotated]
-    return sorted(selected, key=lambda value: value.number)[-MAX_REMOVED_VALUES:]
+def _select_newest(values: Sequence[RemovedValue], max_digests: int) -> list[RemovedValue]:
+    """Return the newest `MAX_REMOVED_VALUES` values, or as many as have `max_digests` in all."""
+    ordered = sorted(values, key=lambda value: value.number)
+    totals = accumulate(1 + len(value.variables) for value in reversed(ordered))
+    return ordered[-max(MAX_REMOVED_VALUES, sum(total <= max_digests for total in totals)) :]
 
 
 def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple[list[T], list[T]]:

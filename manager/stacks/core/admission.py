@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final
@@ -12,7 +11,7 @@ import msgspec
 from manager.orchestrator.core.dependencies import find_service, meets_condition, parse_dependencies
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
-from manager.state.core.names import quoted
+from manager.state.core.names import check_stack_name, quoted
 from manager.state.core.service_spec import REPLICA_LIMIT
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -25,7 +24,6 @@ OBJECT_LIMIT: Final = 250
 """Maximum number of objects per kind. The leader checks and writes them in one transaction."""
 
 _MAX_DEADLINE_NS: Final = 7 * DAY_NS
-_NAME: Final = re.compile(r"[a-zA-Z0-9][-_.a-zA-Z0-9]{0,62}")
 
 
 def check_stack_spec(spec: StackSpec) -> None:
@@ -33,11 +31,7 @@ def check_stack_spec(spec: StackSpec) -> None:
 
     Errors:  InvalidArgument.
     """
-    if not _NAME.fullmatch(spec.Name):
-        raise InvalidArgument(
-            f"invalid stack name {quoted(spec.Name[:100])}: use at most 63 letters, digits, "
-            "`-`, `_` and `.`, and start with a letter or digit"
-        )
+    check_stack_name(spec.Name)
     if not spec.Services:
         raise InvalidArgument(
             f"stack {spec.Name} has no services: to remove it, run skep stack rm {spec.Name}"

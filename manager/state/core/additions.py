@@ -84,6 +84,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "CommitOrders": 5,
         "Notes": 5,
         "ShowsNotes": 5,
+        "SealedSecrets": 5,
         "Environment": 5,
         "DataFrom": 5,
     },
@@ -173,6 +174,7 @@ KINDS: Final[dict[str, int]] = {
     "volume_backup": 4,
     "backup_repository": 4,
     "revocation": 5,
+    "sealing_key": 5,
     "standby_copy": 5,
 }
 """The schema version that added each object kind."""

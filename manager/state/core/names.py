@@ -9,10 +9,12 @@ import json
 import re
 
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
 
 DNS_NAME_LIMIT = 63
 
 _DNS_NAME = re.compile(r"[a-zA-Z0-9](?:[-_a-zA-Z0-9]*[a-zA-Z0-9])?")
+_STACK_NAME = re.compile(r"[a-zA-Z0-9][-_.a-zA-Z0-9]{0,62}")
 _FILE_NAME = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9-_.]{0,62}[a-zA-Z0-9])?")
 
 
@@ -24,6 +26,15 @@ def check_dns_name(name: str) -> None:
         raise InvalidSpec("name must be valid as a DNS name component")
     if len(name) > DNS_NAME_LIMIT:
         raise InvalidSpec(f"name must be {DNS_NAME_LIMIT} characters or fewer")
+
+
+def check_stack_name(name: str) -> None:
+    """Reject an invalid name of a stack. Errors: InvalidArgument."""
+    if not _STACK_NAME.fullmatch(name):
+        raise InvalidArgument(
+            f"invalid stack name {quoted(name[:100])}: use at most 63 letters, digits, "
+            "`-`, `_` and `.`, and start with a letter or digit"
+        )
 
 
 def check_file_name(name: str) -> None:

@@ -28,6 +28,7 @@ from manager.state.core.tables import (
     REVISIONS,
     REVOCATIONS,
     ROLLOUTS,
+    SEALING_KEYS,
     SECRETS,
     SERVICES,
     SIGNING_KEYS,
@@ -208,6 +209,7 @@ class View:
     certificates = _RowsAttribute(CERTIFICATES)
     acme_accounts = _RowsAttribute(ACME_ACCOUNTS)
     signing_keys = _RowsAttribute(SIGNING_KEYS)
+    sealing_keys = _RowsAttribute(SEALING_KEYS)
     sync_problems = _RowsAttribute(SYNC_PROBLEMS)
     access_settings = _RowsAttribute(ACCESS_SETTINGS)
     users = _RowsAttribute(USERS)

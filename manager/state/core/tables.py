@@ -32,6 +32,7 @@ from manager.state.objects.node import Node, NodeVolume, VolumeInventory, intern
 from manager.state.objects.owners import get_owner
 from manager.state.objects.resource import Extension, Resource
 from manager.state.objects.rollout import Rollout
+from manager.state.objects.sealing_key import SealingKey
 from manager.state.objects.secret import Revocation, Secret, SyncProblem
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.signing_key import SigningKey
@@ -432,6 +433,7 @@ ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
 CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
 ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
 SIGNING_KEYS: Table[SigningKey] = Table("signing_key", SigningKey, {})
+SEALING_KEYS: Table[SealingKey] = Table("sealing_key", SealingKey, {})
 SYNC_PROBLEMS: Table[SyncProblem] = Table(
     "sync_problem", SyncProblem, {"stack": _attribute_index("stack")}
 )
@@ -462,6 +464,6 @@ TABLES: Mapping[str, Table[Any]] = {
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
         NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
         VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES, ALERT_QUEUES, REVOCATIONS,
-        STANDBY_COPIES,
+        STANDBY_COPIES, SEALING_KEYS,
     )
 }  # fmt: skip

@@ -37,6 +37,7 @@ from manager.state.core.tables import (
     REVISIONS,
     REVOCATIONS,
     ROLLOUTS,
+    SEALING_KEYS,
     SECRETS,
     SERVICES,
     SIGNING_KEYS,
@@ -204,6 +205,7 @@ class Transaction:
     certificates = _EditableRowsAttribute(CERTIFICATES)
     acme_accounts = _EditableRowsAttribute(ACME_ACCOUNTS)
     signing_keys = _EditableRowsAttribute(SIGNING_KEYS)
+    sealing_keys = _EditableRowsAttribute(SEALING_KEYS)
     sync_problems = _EditableRowsAttribute(SYNC_PROBLEMS)
     access_settings = _EditableRowsAttribute(ACCESS_SETTINGS)
     users = _EditableRowsAttribute(USERS)

@@ -346,6 +346,10 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     "skep.api.types.runs": {
         "RunTask": classify("ID Name Node ContainerID", Err=MESSAGE),
     },
+    "skep.api.types.sealed_secrets": {
+        "SealResponse": classify("Values", Warnings=MESSAGE),
+        "SealingKeyStatus": classify("ID CreatedAt"),
+    },
     "skep.api.types.secrets": {
         "SecretSpec": classify(Data=ADMIN),
         "FileTarget": classify("Name UID GID"),

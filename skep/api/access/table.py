@@ -56,6 +56,7 @@ _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of 
 _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
 _DATA_OWNERS: Final = MinRelease("0.5.0", "removals of volumes and changes of snapshots")
 _REVOCATIONS: Final = MinRelease("0.5.0", "revocations of secrets")
+_SEALING: Final = MinRelease("0.5.0", "sealed secrets")
 _SINGLE_VARIABLES: Final = MinRelease("0.5.0", "rotations of one variable")
 _PROMOTIONS: Final = MinRelease("0.5.0", "promotions of releases")
 _KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
@@ -237,6 +238,12 @@ SKEP_OPERATIONS: Final = (
     Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, level=TARGET, since=_STACKS),
     Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, level=TARGET, since=_ROLLBACK_PLANS),
     Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER, level=TARGET, since=_STACKS),
+
+    Operation("StackSeal", "POST /stacks/{name}/seal", "update", "stack", LEADER, level=TARGET, since=_SEALING),
+    Operation("StackReseal", "POST /stacks/{name}/reseal", "update", "stack", LEADER, level=TARGET, since=_SEALING),
+    Operation("SealingKeyList", "GET /cluster/sealing-keys", "inspect", "cluster", MANAGER),
+    Operation("SealingKeyRotate", "POST /cluster/sealing-keys/rotate", "update", "cluster", LEADER, since=_SEALING),
+    Operation("SealingKeyRetire", "POST /cluster/sealing-keys/{id}/retire", "update", "cluster", LEADER, since=_SEALING),
 
     Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER, level=TARGET, since=_VERSIONS),
     Operation("SecretPlan", "POST /secrets/{id}/plan", "update", "secret", LEADER, level=TARGET, since=_VERSION_ROLLBACKS),

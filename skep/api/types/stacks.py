@@ -13,6 +13,7 @@ from skep.api.types.environments import EnvironmentStatus, StackEnvironment
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.plan_notes import PlanNote
+from skep.api.types.sealed_secrets import SealedSecret
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.process.times import MINUTE_NS
@@ -126,6 +127,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     CommitOrders: the checkout's `CommitOrder` relative to a deployed commit, by that commit.
     Notes: the client's notes on the files. The response has them too, before the managers' notes.
     ShowsNotes: the client prints the response's new notes, so later plans need not repeat them.
+    SealedSecrets: the files that supply the data of some of Spec's secrets.
     Environment: the environment of the compose file that Spec describes.
     DataFrom: the stack whose data fills the new volumes, before their first use.
     """
@@ -149,6 +151,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     CommitOrders: dict[str, str] = field(default_factory=dict)
     Notes: list[PlanNote] = field(default_factory=list)
     ShowsNotes: bool = False
+    SealedSecrets: list[SealedSecret] = field(default_factory=list)
     Environment: StackEnvironment | None = None
     DataFrom: str = ""
 

@@ -24,6 +24,7 @@ from skep.api.behavior_changes.v0_5 import PRIVATE_BUILD_FILES
 from skep.api.types.environments import StackEnvironment
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
+from skep.api.types.sealed_secrets import SealedSecret
 from skep.api.types.stacks import StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.builds import (
@@ -65,6 +66,7 @@ from skep.client.compose.environments.selection import Selection, check_sources,
 from skep.client.compose.files import STDIN, Files
 from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project
+from skep.client.compose.sealed_secrets import load_sealed_secrets
 from skep.client.compose.variables import find_dotenv, load_variables
 from skep.client.core.environments import Environments
 from skep.client.core.project import ProjectOutline
@@ -89,6 +91,7 @@ class LoadedStack:
     commands: the command that supplies each secret. A secret is empty until its command has run.
     builds: the build of each service that has one, by the service's full name.
     has_failover: a service was expanded into the members of a PostgreSQL group.
+    sealed: the sealed files, which the managers open. Their secrets are empty.
     """
 
     spec: StackSpec
@@ -101,6 +104,7 @@ class LoadedStack:
     notes: tuple[PlanNote, ...] = ()
     has_failover: bool = False
     environment: StackEnvironment | None = None
+    sealed: tuple[SealedSecret, ...] = ()
 
 
 def load_stack(
@@ -153,11 +157,12 @@ def _load_in_dialect(request: _Request, settings: StackSettings) -> LoadedStack:
 
 @dataclass(frozen=True, slots=True)
 class MergedProject:
-    """A project's model, the absolute paths of its compose files, and their contents."""
+    """A project's model, the absolute paths of its compose files, their contents and its stack."""
 
     model: Section
     paths: Sequence[str]
     files: Files
+    name: str
 
 
 def merge_project(
@@ -167,6 +172,8 @@ def merge_project(
     profiles: Sequence[str],
     environment_name: str | None = None,
     files: Files | None = None,
+    *,
+    name: str | None = None,
 ) -> MergedProject:
     """Merge compose files by Compose's rules, without reading secrets. Errors: ComposeError.
 
@@ -174,12 +181,13 @@ def merge_project(
     """
     cwd = _get_working_directory(environment)
     files, report = files or Files(cwd, None), Report(Dialect.COMPOSE, has_new_defaults=True)
-    request = _Request(paths, None, environment, env_files, profiles, cwd, files, lambda: True)
+    request = _Request(paths, name, environment, env_files, profiles, cwd, files, lambda: True)
     if environment_name:
         request = _select_environment(request, environment_name, report, allows_pattern=True)
     merged = _merge_files(request, report)
     report.check()
-    return MergedProject(select_profiles(merged.model, merged.profiles)[0], merged.paths, files)
+    model = select_profiles(merged.model, merged.profiles)[0]
+    return MergedProject(model, merged.paths, files, merged.name)
 
 
 def open_files(environment: Mapping[str, str], *, may_read_pipes: bool) -> Files:
@@ -415,6 +423,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
             Dialect=dialect, Directory=binds.node_directory, Folders=binds.data_directories
         )
     has_failover = expand_failover(namespace, builds, _MEMBER_CONTEXT)
+    sealed = load_sealed_secrets(namespace, request.files)
     spec = convert_stack(namespace, inactive, contents)
     report.check()
     if report.has_new_defaults:
@@ -436,6 +445,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         builds,
         notes,
         has_failover,
+        sealed=sealed,
     )
 
 

@@ -44,6 +44,7 @@ def compute_state_digest(view: View) -> str:
         {settings.id: settings.meta.version_index for settings in view.access_settings.scan()},
         {user.id: user.meta.version_index for user in view.users.scan()},
         {r.id: r.last_good.repository for r in view.volume_backups if r.volume and r.last_good},
+        *sorted((key.id, key.state) for key in view.sealing_keys),
     )
     return sha256(msgpack.encode(parts, order="deterministic")).hexdigest()[:32]
 

@@ -27,6 +27,7 @@ from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS
 
 VERSIONS: Final = Topic("new versions of secrets and configs", "reference/secrets.md#versions")
+SEALING: Final = Topic("sealed secrets", "reference/sealed-secrets.md")
 EXPIRY: Final = Topic("expiry dates", "reference/secrets.md#expiry")
 GENERATED: Final = Topic(
     "generated secrets", "reference/secrets.md#generated-secrets", "skep.generate."
@@ -45,6 +46,13 @@ _VALID_YEARS: Final = range(1971, 9999)
 _MAX_VALUE_LENGTH: Final = 64
 _VERSION_COUNT: Final = integer(1, 1000)
 _GENERATED_LENGTH: Final = integer(16, 4096)
+
+
+class SealedForm(StrEnum):
+    """Whether a sealed file has one value for the whole secret, or one for each variable."""
+
+    FILE = "file"
+    VARIABLES = "variables"
 
 
 class ChangeMode(StrEnum):
@@ -156,6 +164,16 @@ VERSION_OF: Final = Label(
     is_raw=True,
     is_internal=True,
     help="The name of the secret or config that an older version belongs to.",
+)
+SEALED: Final = Label(
+    name="skep.sealed",
+    type=choice(SealedForm),
+    topic=SEALING,
+    since="0.5.0",
+    scopes=(LabelScope.SECRET,),
+    access=Access.USER,
+    is_internal=True,
+    help="The form of the sealed file from which a deploy has read the secret.",
 )
 EXPIRES: Final = Label(
     name="skep.expires",

@@ -133,7 +133,7 @@ def format_names(names: Sequence[str]) -> str:
 
 def find_service(stack: StackStatus, name: str) -> str | None:
     """Return the full name of a stack's service, given its name in the file or its full name."""
-    from skep.client.compose.core.namespace import derive_name  # noqa: PLC0415 - slow to import
+    from skep.api.derived_names import derive_name  # noqa: PLC0415 - slow to import
 
     names, full_name = {service.Name for service in stack.Services}, f"{stack.Name}_{name}"
     return next(

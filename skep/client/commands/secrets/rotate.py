@@ -198,15 +198,18 @@ def _format_update(update: PlannedUpdate) -> str:
     return f"{update.Service}: {_ACTION_DESCRIPTIONS[update.Action].format(tasks=tasks)}{rollout}"
 
 
-def read_content(name: str) -> bytes:
-    """Read the content of a secret or config from a file, or `-`. Errors: InvalidArgument."""
+def read_content(name: str, *, subject: str = "") -> bytes:
+    """Read the content of a secret or config from a file, or `-`.
+
+    Errors:  InvalidArgument, which has `subject`, if that is set, in place of the file's name.
+    """
     try:
         with sys.stdin.buffer if name == "-" else Path(name).open("rb") as file:
             data = file.read(_MAX_DATA_BYTES + 1)
     except OSError as error:
-        raise InvalidArgument(f"cannot read {name}: {error.strerror}") from error
+        raise InvalidArgument(f"cannot read {subject or name}: {error.strerror}") from error
     if len(data) > _MAX_DATA_BYTES:
-        raise InvalidArgument(f"{name} is larger than {_MAX_DATA_BYTES} bytes")
+        raise InvalidArgument(f"{subject or name} is larger than {_MAX_DATA_BYTES} bytes")
     return data
 
 

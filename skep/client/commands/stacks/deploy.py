@@ -189,6 +189,8 @@ def _build_request(
         check_stack_owner(args, settings)
     if loaded.has_failover:
         _require_failover_support(api, settings.Defaults)
+    if loaded.sealed:
+        require_level_support(api, CompatibilityLevel.V0_5, "a sealed secret")
     _require_label_support(api, loaded.spec)
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
@@ -221,6 +223,7 @@ def _build_request(
         Project=loaded.project,
         Environment=loaded.environment,
         DataFrom=data_source,
+        SealedSecrets=[*loaded.sealed],
         Notes=[*loaded.notes],
         ShowsNotes=shows_notes(args),
         PromotedFrom=builds.source if builds else "",

@@ -20,9 +20,10 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Final
 
+from skep.api.derived_names import derive_name
 from skep.api.types.hazards import HazardKind
 from skep.api.types.stacks import StackProject
-from skep.client.compose.core.namespace import Namespace, derive_name
+from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.project_files import (
     MAX_STACK_BYTES,
     MAX_STACK_FILES,

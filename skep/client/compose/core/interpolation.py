@@ -100,6 +100,8 @@ class _Expansion:
         if name is None:
             return token[0][0]
         value = self._variables.get(name)
+        if value is None and is_used:
+            self._report.unset_variables.setdefault(self._location, set()).add(name)
         if operator in (None, "}"):
             if value is None and is_used:
                 self._warn_unset(token)

@@ -27,6 +27,7 @@ _IDENTITIES: Final[dict[str, Callable[[Section], Hashable]]] = {
 _DOCKER_IDENTITIES: Final = {
     "ports": "published", "volumes": "target", "secrets": "source", "configs": "source",
 }  # fmt: skip
+_UNSEALED_SOURCES: Final = ("file", "environment", "command", "driver", "driver_opts", "external")
 _ZERO_OVERRIDES_IN_DOCKER: Final = ("replicas", "parallelism", "retries", "max_attempts")
 
 
@@ -34,12 +35,24 @@ def merge_as_compose(base: Section, override: Section) -> Section:
     """Merge mappings by key and lists by identity; other values replace the earlier ones."""
     merged = base.copy()
     merged.replaced |= override.replaced
-    for key in override.replaced:
+    for key in (*override.replaced, *_list_replaced_sources(override)):
         merged.pop(key, None)
     for key, value in override.items():
         field_name = "" if isinstance(base, Dictionary) else key
         merged.put(key, _merge_values(field_name, merged.get(key), value), override.locate(key))
     return merged
+
+
+def _list_replaced_sources(override: Section) -> tuple[str, ...]:
+    """Return the keys of a secret that give way: `sealed` replaces another source, and vice versa.
+
+    So the first file can keep a plain `file` for `docker compose`, which does not know `sealed`.
+    """
+    if isinstance(override, Dictionary):
+        return ()
+    if "sealed" in override:
+        return _UNSEALED_SOURCES
+    return ("sealed",) if any(map(override.get, _UNSEALED_SOURCES)) else ()
 
 
 def _merge_values(key: str, old: Any, new: Any) -> Any:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from skep.api.derived_names import derive_name
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.client.compose.core.report import Location, Report
 from skep.client.compose.core.values import Section
@@ -15,8 +15,6 @@ from skep.client.compose.core.values import Section
 DEFAULT_NETWORK: Final = "default"
 PREDEFINED_NETWORKS: Final = ("default", "bridge", "host", "none")
 
-_MAX_LENGTH: Final = 63
-_DIGEST_LENGTH: Final = 8
 _DNS_NAME: Final = re.compile(r"[a-zA-Z0-9](?:[-_a-zA-Z0-9]{0,61}[a-zA-Z0-9])?")
 _FILE_NAME: Final = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]{0,62}[a-zA-Z0-9])?")
 
@@ -72,10 +70,3 @@ def _to_valid_name(kind: str, name: str) -> str:
     """Return the name if it is valid for this kind of object; otherwise derive a valid name."""
     pattern = _DNS_NAME if kind in ("services", "networks") else _FILE_NAME
     return name if kind == "volumes" or pattern.fullmatch(name) else derive_name(name, name)
-
-
-def derive_name(text: str, identity: str) -> str:
-    """Return a valid name made of the sanitized `text` and a hash of `identity`."""
-    digest = hashlib.sha256(identity.encode(errors="surrogateescape")).hexdigest()[:_DIGEST_LENGTH]
-    stem = re.sub(r"[^-_a-zA-Z0-9]", "-", text)[: _MAX_LENGTH - _DIGEST_LENGTH - 1].strip("-_")
-    return f"{stem}-{digest}" if stem else digest

@@ -21,7 +21,7 @@ _PROGRAM: Final = re.compile(
 def record_private_files(document: Section, private: PrivateValues) -> None:
     """Record a document's files before an override or a profile can drop their entries."""
     for secret in _list_sections(document, "secrets"):
-        if path := secret.get("file"):
+        if path := secret.get("file") or secret.get("sealed"):
             private.secret_files.add(path)
         if command := secret.get("command"):
             private.value_files.update(_iter_command_files(command))

@@ -65,6 +65,7 @@ class Report:
     has_new_defaults:  the stack uses the 0.4.0 defaults, so services behave as under Compose.
     is_pinned:         the stack has a stored dialect, which a Compose-only key cannot change.
     keeps_unset_variables:  an unset variable that is required stays `${NAME}`, and is no error.
+    unset_variables:   the variables that each value uses although they are not set.
     """
 
     def __init__(
@@ -73,6 +74,7 @@ class Report:
         self.is_compose = dialect is Dialect.COMPOSE
         self.has_new_defaults = has_new_defaults
         self.keeps_unset_variables = False
+        self.unset_variables: dict[Location, set[str]] = {}
         self.hazards: list[Hazard] = []
         self.notes: list[PlanNote] = []
         self.private = PrivateValues()

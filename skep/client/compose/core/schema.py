@@ -113,7 +113,8 @@ read_document: Final = r.section_of(
         "networks": _objects_of("networks", _NETWORK),
         "volumes": _objects_of("volumes", _DRIVER),
         "secrets": _objects_of(
-            "secrets", _SECRET_OR_CONFIG | _DRIVER | {"command": read_secret_command}
+            "secrets",
+            _SECRET_OR_CONFIG | _DRIVER | {"command": read_secret_command, "sealed": r.read_path},
         ),
         "configs": _objects_of(
             "configs", _SECRET_OR_CONFIG | {"content": compose_only(r.read_text)}

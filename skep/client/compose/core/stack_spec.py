@@ -21,7 +21,7 @@ from skep.client.compose.core.report import Report
 from skep.client.compose.core.service_spec import convert_service, get_attachments
 from skep.client.compose.core.values import Dictionary, Section
 
-_SOURCES: Final = ("file", "environment", "content", "driver", "command")
+_SOURCES: Final = ("file", "environment", "content", "driver", "command", "sealed")
 
 
 def select_profiles(model: Section, profiles: Collection[str]) -> tuple[Section, set[str]]:

@@ -46,6 +46,7 @@ from manager.state.objects.node import (
 )
 from manager.state.objects.resource import Extension, Resource
 from manager.state.objects.rollout import Rollout, Step
+from manager.state.objects.sealing_key import SealingKey
 from manager.state.objects.secret import Revocation, Secret, SyncProblem, VersionRecord
 from manager.state.objects.service import ImageCheck, Revision
 from manager.state.objects.signing_key import SigningKey
@@ -170,6 +171,7 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.volume_operations.create(VolumeOperation(id="vo1", volumes=["data"], cleanups=cleanups))
     if schema >= 5:
         tx.revocations.create(Revocation(id="rv1", name="key", records=[record], digests=[b"d"]))
+        tx.sealing_keys.create(SealingKey(id="se1", key=b"KEY"))
         copied = [CopiedVolume(name="data", owner="shop")]
         tx.standby_copies.create(StandbyCopy(id="sc1", node_id="n1", volumes=copied, time_ns=1))
     tx.resources.create(

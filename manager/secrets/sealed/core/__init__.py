@@ -1,0 +1,1 @@
+"""Decisions about sealed secrets, without I/O."""

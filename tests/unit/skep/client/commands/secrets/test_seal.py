@@ -1,0 +1,99 @@
+"""The files that `skep secret seal` and `reseal` write, against a scripted daemon."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.unit.skep.client.commands.scripted_daemon import run_scripted
+
+OLD, NEW = (f"skep-sealed:v1:0123456789ab:shop::{letter * 123}" for letter in "xy")
+VERSION = (200, {"Version": "0.5.0"})
+COMPOSE = "name: shop\nservices: {web: {image: web}}\nsecrets:\n  app: {sealed: app.sealed}\n"
+SEALED = Path("app.sealed")
+
+
+@pytest.fixture(autouse=True)
+def _project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("compose.yaml").write_text(COMPOSE)
+    Path("plain").write_text("hunter2\n")
+
+
+def seal(variable, value=NEW):
+    responses = [VERSION, (200, {"Values": {variable: value}})]
+    assert run_scripted(responses, "secret", "seal", f"--variable={variable}", "app", "plain") == 0
+
+
+def test_sealing_replaces_duplicates_and_keeps_comments_and_line_ends(capsys):
+    SEALED.write_bytes(f"\ufeffA={OLD} # a\r\n# c\r\nC={OLD}\r\nA={OLD}z".encode())
+
+    seal("A")
+    seal("B")
+
+    assert SEALED.read_bytes().decode() == f"A={NEW} # a\r\nB={NEW}\r\n\r\n# c\r\nC={OLD}\r\n"
+    assert capsys.readouterr().out == ""
+
+
+def test_git_merges_changes_of_neighbouring_variables():
+    seal("A", OLD)
+    seal("B", OLD)
+    base = SEALED.read_text()
+    for variable in "AB":
+        seal(variable)
+        SEALED.rename(variable)
+        SEALED.write_text(base)
+
+    subprocess.run(["git", "merge-file", "A", SEALED, "B"], check=True)
+
+    assert Path("A").read_text() == base.replace(OLD, NEW)
+
+
+@pytest.mark.parametrize(
+    ("content", "words", "reason"),
+    [
+        (OLD, "--stack=blog app plain", "app.sealed:1: the line is for shop, not blog"),
+        (OLD, "--dotenv app plain", "the whole secret"),
+        (f"A={OLD}", "app plain", "the file has variables"),
+        ("A=hunter2", "--dotenv app plain", "not sealed"),
+        ("", "hunter2", "no such secret"),
+        ("", "app hunter2", "cannot read FILE"),
+        ("", "app /dev/null", "it is empty"),
+        ("", "--dotenv app plain", "line 1: expected NAME=value"),
+        ("", "--dotenv app wrapped", "a wrapped key"),
+    ],
+)
+def test_mistake_changes_no_file_and_prints_no_value(content, words, reason, capsys):
+    SEALED.write_text(content)
+    Path("wrapped").write_text("KEY=first\nhunter2AndMoreBase64==\n")
+    responses = [] if content or words == "hunter2" else [VERSION]
+
+    assert run_scripted(responses, "secret", "seal", *words.split()) == 1
+
+    errors = capsys.readouterr().err
+    assert reason in errors
+    assert ("hunter2" in errors, SEALED.read_text()) == (False, content)
+
+
+def test_older_manager_gets_no_value(capsys):
+    assert run_scripted([(200, {"Version": "0.4.0"})], "secret", "seal", "app", "plain") == 1
+    assert "needs Skep 0.5.0" in capsys.readouterr().err
+
+
+def test_pattern_needs_one_file_for_all_its_environments(capsys):
+    declarations = "x-skep: {environments: {'pr-*': {ttl: 1d}}}\n"
+    Path("compose.yaml").write_text(COMPOSE.replace("app.sealed", "$SKEP_ENV") + declarations)
+
+    assert run_scripted([], "secret", "seal", "--env=pr-*", "app", "plain") == 1
+    assert "differs among the stacks shop-pr-*" in capsys.readouterr().err
+
+
+def test_resealing_changes_no_file_unless_all_open():
+    Path("compose.yaml").write_text(COMPOSE + "  other: {sealed: other.sealed}\n")
+    for path in (SEALED, Path("other.sealed")):
+        path.write_text(OLD)
+    responses = [VERSION, (200, {"Values": {"": NEW}}), (400, {"message": "it is retired"})]
+
+    assert (run_scripted(responses, "secret", "reseal"), SEALED.read_text()) == (1, OLD)
