@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import base64
 import re
 import shutil
 
 import pytest
 import yaml
 
+from manager.state.core.codec import FieldReader
+from manager.state.core.query import View
+from manager.state.core.snapshot import decode_snapshot
+from manager.swarm.backup_file import AesGcmBackupCodec
 from tests.integration.application.images import save_database
 from tests.integration.cluster.test_secret_leaks import PLANTED, Investigation
 from tests.manual import shell
@@ -61,6 +66,19 @@ def write_project(host, name):
     return lambda commands, exit_code=0: shell.run(host, f"cd {name}\n{commands}", exit_code, 300)
 
 
+def find_leaks(swarm, folder, *outputs):
+    """Search the disks and the API's responses for the values, and for the keys of a backup."""
+    backup_key = (folder / "cluster.key").read_text().strip()
+    chunks = tuple(AesGcmBackupCodec().open(folder / "cluster.bak", backup_key))
+    [key] = [k.key for k in View(decode_snapshot(chunks, FieldReader())).sealing_keys if k.key]
+    case = Investigation(swarm)
+    case.values |= {key.hex(), base64.b64encode(key).decode(), repr(key)}
+    case.answers += outputs
+    for host in swarm:
+        case.call_reading_operations(host)
+    return case.find_leaks()
+
+
 def test_checkout_deploys_without_plain_values(swarm):
     run, case = write_project(swarm[0], "shop"), Investigation([swarm[0]])
 
@@ -72,8 +90,7 @@ def test_checkout_deploys_without_plain_values(swarm):
     assert run(f"skep exec --environment production web {READ}").endswith(VALUES)
     refusal = run("cp old/* production; skep plan --env production", 1)
     assert re.search(r"production/settings.sealed:1: the key \w+ is retired", refusal)
-    case.answers.append(run("cat production/*; skep audit --format json; skep stack history shop"))
-    assert "StackSeal" in case.answers[-1]
+    case.answers.append(run("cat production/*; skep stack history shop"))
     assert case.find_leaks() == []
 
 
@@ -91,7 +108,14 @@ def test_deployer_of_previews_seals_for_its_pattern_alone(swarm):
     assert run(f"skep exec --environment pr-7 web {READ}").endswith(VALUES)
     assert "lacks the right" in run(as_ci + "skep secret reseal --env production", 1)
     assert "not for blog-pr-7" in run(as_ci + "cp production/* preview; skep plan --env pr-7", 1)
-    run("skep secret reseal --env production; skep access rm")
+    run("skep secret rotate-key; skep secret reseal --env production")
+    audit = run(
+        "skep secret retire-key $(skep secret keys -q | sed -n 2p); skep audit --format json"
+    )
+    assert "StackSeal" in audit
+    run(example("swarm.md", "backup"))
+    assert find_leaks(swarm, shell.home(swarm[0]) / "blog", audit) == []
+    run("skep access rm")
     assert "another scope" in run("skep plan --env production", 1)
     run("skep secret reseal --env production --hand-over; skep plan --env production")
 

@@ -109,15 +109,18 @@ class Investigation:
             assert len(values) == 3
             self.values.update(values, tokens.split())
 
+    def call_reading_operations(self, host):
+        for path in _list_paths(host, self.hosts[0]):
+            try:
+                with connect_socket(host.socket).open("GET", path) as response:
+                    self.answers.append(response.read().decode(errors="replace"))
+            except SkepError as error:
+                self.answers.append(error.message)
+
     def collect_answers(self):
         """Call every reading operation of the API for every object, on every node."""
         for host in self.hosts:
-            for path in _list_paths(host, self.hosts[0]):
-                try:
-                    with connect_socket(host.socket).open("GET", path) as response:
-                        self.answers.append(response.read().decode(errors="replace"))
-                except SkepError as error:
-                    self.answers.append(error.message)
+            self.call_reading_operations(host)
             self.answers += [
                 host.docker("events", "--since=0", "--until=0s", "--format={{json .}}").stdout,
                 host.run("busybox", "wget", "-qO-", f"http://{METRICS}/metrics"),
