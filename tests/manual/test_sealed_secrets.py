@@ -112,7 +112,7 @@ def test_deployer_of_previews_seals_for_its_pattern_alone(swarm):
     audit = run(
         "skep secret retire-key $(skep secret keys -q | sed -n 2p); skep audit --format json"
     )
-    assert "StackSeal" in audit
+    assert "blog-pr-*_settings" in audit
     run(example("swarm.md", "backup"))
     assert find_leaks(swarm, shell.home(swarm[0]) / "blog", audit) == []
     run("skep access rm")

@@ -21,6 +21,7 @@ from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from skep.api.types.nodes import NodeSpec
 from skep.api.types.runs import OneOffRequest
+from skep.api.types.sealed_secrets import ResealRequest, SealRequest
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackRequest
 
@@ -188,6 +189,10 @@ def _describe_body(body: object) -> Details:
         case StackRollbackRequest():
             details = {"to": body.Revision, "restore_secrets": bool(body.RestoreSecrets)}
             details["accept"] = body.Accept
+        case SealRequest():
+            details = {"secret": body.Name}
+        case ResealRequest():
+            details = {"secret": body.Secret.Name, "hand_over": body.HandOver}
         case NodeSpec():
             details = {"role": body.Role, "availability": body.Availability}
         case NetworkConnectRequest() | NetworkDisconnectRequest():

@@ -35,6 +35,7 @@ from skep.api.types.networks import (
     NetworkDisconnectRequest,
 )
 from skep.api.types.nodes import NodeSpec
+from skep.api.types.sealed_secrets import ResealRequest, SealRequest
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest
@@ -84,6 +85,8 @@ BODY_TYPES: Final[dict[str, type]] = {
     "ServiceUpdate": ServiceSpec,
     "StackDeploy": StackDeployRequest,
     "StackPlan": StackDeployRequest,
+    "StackReseal": ResealRequest,
+    "StackSeal": SealRequest,
     "SwarmInit": SwarmInitRequest,
     "SwarmJoin": SwarmJoinRequest,
     "SwarmUpdate": SwarmSpec,
@@ -97,6 +100,7 @@ WITHHELD_REQUESTS: Final = frozenset(
 _WITHHELD_RESPONSES: Final = frozenset({"SwarmInspect", "SystemAuth"})
 _CREDENTIAL_FIELDS: Final[dict[type, tuple[str, ...]]] = {
     ContentVersion: ("Data",),
+    SealRequest: ("Values",),
     SecretSpec: ("Data",),
     StackDeployRequest: ("RegistryAuth", "Spec.Secrets.Data"),
     SwarmInitRequest: ("Spec.CAConfig.SigningCAKey",),

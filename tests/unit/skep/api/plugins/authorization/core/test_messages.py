@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from skep.api.access.table import DOCKER_OPERATIONS, find_operation
 from skep.api.http.bodies import find_json_body
-from skep.api.plugins.authorization.core.messages import BODY_TYPES, WITHHELD_REQUESTS
+from skep.api.plugins.authorization.core.messages import (
+    BODY_TYPES,
+    WITHHELD_REQUESTS,
+    prepare_request_body,
+)
 from tests.api.test_operations import ROUTERS
 
 
@@ -21,3 +25,11 @@ def test_plugins_get_each_of_dockers_bodies_by_the_type_of_its_route() -> None:
     required = {row.name for row in DOCKER_OPERATIONS} - WITHHELD_REQUESTS | BODY_TYPES.keys()
 
     assert {name: body_types[name] for name in required & body_types.keys()} == BODY_TYPES
+
+
+def test_plugins_do_not_get_the_values_to_seal() -> None:
+    operation, _ = find_operation("POST", "/stacks/shop/seal")
+
+    body = prepare_request_body(operation, b'{"name": "shop_key", "values": {"A": "eA=="}}')
+
+    assert body == b'{"Name":"shop_key"}'
