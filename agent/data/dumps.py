@@ -1,4 +1,4 @@
-"""Write a database's dump to a staging volume, from which its standby copy is updated."""
+"""Write a database's dump to a staging volume, for its standby copy or for a data copy."""
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
     operations/   the state machine that runs all of them, and the steps that nodes take
     moves/        `skep volume move`
     standby/      standby copies on a second node, and takeovers
+    stack_copies/ `skep deploy --data-from`
     listing/      `skep volume ls`, `prune` and `rm`
     status/       the findings, metrics and notifications about backups
     backups/      `skep volume backup` and `check`, schedules and retention

@@ -10,6 +10,7 @@ from manager.data.cluster.expiry import forget_expired
 from manager.data.moves.driver import MoveDriver
 from manager.data.operations.driver import Driver
 from manager.data.restores.driver import RestoreDriver
+from manager.data.stack_copies.driver import DataCopyDriver
 from manager.data.trials.driver import TrialDriver
 from skep.api.types.volume_operations import VolumeOperationKind
 
@@ -23,4 +24,5 @@ def create_drivers() -> Mapping[VolumeOperationKind, Driver]:
         VolumeOperationKind.CHECK: CheckDriver(),
         VolumeOperationKind.RESTORE: RestoreDriver(),
         VolumeOperationKind.TRIAL: TrialDriver(),
+        VolumeOperationKind.COPY: DataCopyDriver(),
     }

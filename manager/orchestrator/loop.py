@@ -113,6 +113,7 @@ class OrchestrateLoop:
         # The services that a change to any node may affect, and the services with tasks on a
         # draining node. Both sets are updated whenever a service is planned.
         self._node_dependent_ids: set[str] = set()
+        self._data_dependent_ids: set[str] = set()
         self._draining_service_ids: set[str] = set()
 
     async def run(self) -> None:
@@ -139,10 +140,12 @@ class OrchestrateLoop:
             case Service() as service:
                 self._dependents.track(service)
                 self._enqueue((service.id, *self._dependents.find(service.spec.Name)))
+                self._enqueue(self._data_dependent_ids)
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
             case Claim() as claim:  # moving or releasing a claim may have stopped its tasks
                 self._enqueue_consumers([claim])
+                self._enqueue(self._data_dependent_ids)
             case VolumeOperation(claim_ids=ids) as operation if _affects_tasks(operation):
                 self._enqueue_consumers(filter(None, map(self._store.view().claims.get, ids)))
             case AccessSettings():  # a scope's set of nodes may have changed
@@ -195,6 +198,7 @@ class OrchestrateLoop:
         if (changes := self._backlogs.pop(service_id, None)) is not None:
             self._queue.add(service_id)  # it may have changed since it was planned
         elif is_scaled_to_zero(self._store.view(), service_id):
+            self._data_dependent_ids.discard(service_id)
             self._forget(service_id)
             return []
         else:
@@ -240,6 +244,9 @@ class OrchestrateLoop:
         """Plan a service's changes. `started_s` is when work on it began, for the cooldown."""
         service_id = view.service.id
         self._track_nodes(view)
+        self._data_dependent_ids.discard(service_id)
+        if view.waits_for_data:
+            self._data_dependent_ids.add(service_id)
         stored = self._store.view().services.get(service_id)
         if stored is None and not view.tasks and view.omitted is None:
             return []

@@ -96,6 +96,7 @@ def build_service_view(
         should_rebalance=is_rebalanced,
         unmet_dependencies=earlier_attempt or wait.reason or dissolution or "",
         waits_for_down_node=wait.is_for_node,
+        waits_for_data=wait.is_for_data,
         waits_for_password=wait.is_for_password,
         held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",

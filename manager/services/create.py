@@ -43,6 +43,7 @@ from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS
 from skep.api.ids import new_object_id
 from skep.api.labels.backups import list_backup_labels
 from skep.api.labels.check import normalize_labels
+from skep.api.labels.table.services import CLEANS_DATA
 from skep.api.types.services import ServiceCreateResponse, ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 
@@ -112,8 +113,8 @@ def add_service(
     check_ports(tx, resolved, service_id)
     warnings = check_certificate(tx, resolved, None) + admit_for_older_nodes(tx, resolved)
     is_job = resolved.Mode.ReplicatedJob is not None or resolved.Mode.GlobalJob is not None
-    is_cron_job = parse_schedule(resolved) is not None
-    job = JobRun(started_ns=tx.now_ns, is_waiting=is_cron_job) if is_job else None
+    is_waiting = parse_schedule(resolved) is not None or CLEANS_DATA.read(resolved.Labels)
+    job = JobRun(started_ns=tx.now_ns, is_waiting=is_waiting) if is_job else None
     service = tx.services.create(
         Service(id=service_id, spec=resolved, registry_auth=registry_auth, job=job)
     )

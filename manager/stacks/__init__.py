@@ -17,6 +17,8 @@
     changeset.py            collect the changes, warnings and errors of those writes
     phases.py               split the writes into steps (core/phases.py, core/pulls.py)
     core/backups.py         back up volumes before anything changes
+    data_copies.py          plan copies of another stack's data; core/data_copies.py starts them,
+                            and core/cleaning.py the jobs that clean them
     core/restores.py        wait for the restore of a lost volume that a new service loads
     transitions.py          start a revision; carry out the state machine's decisions
     loop.py                 run the state machine (core/machine.py) on the leader

@@ -20,6 +20,7 @@ from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
+from manager.stacks.data_copies import plan_data_copies
 from manager.stacks.environments import enter_environment
 from manager.stacks.hidden_files import report_hidden_files
 from manager.stacks.image_volumes import mount_image_volumes
@@ -98,6 +99,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
             changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
     _check_dependencies(changeset)
     _check_backups(changeset, [service.Name for service in spec.Services])
+    plan_data_copies(changeset, request.DataFrom)
     return request
 
 

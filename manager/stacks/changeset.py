@@ -10,7 +10,14 @@ from manager.rollouts.collector import RolloutCollector
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.preview import Preview
-from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
+from manager.state.objects.stack import (
+    DeployCleaning,
+    DeployCopy,
+    DeployStep,
+    StackRevision,
+    StackSnapshot,
+    WatchedService,
+)
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.api.types.environments import StackEnvironment
@@ -38,7 +45,7 @@ class Changeset:
     errors:      the error messages of rejected objects.
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
-    adopted:     the new claims, which pin existing volumes to the nodes that hold their data.
+    adopted:     the new claims, which pin existing volumes and data copies to their nodes.
     successors:  for each renamed service, the new services that get its data or its addresses.
     base_number: the stack's last deployed revision before these writes.
     admit:       authorizes one object's writes when they are made outside an API request.
@@ -52,6 +59,7 @@ class Changeset:
     plan_notes:  the guesses, and the differences from Compose, that the plan shows.
     kept_ids:    the secrets and configs that guards name, which stay when a deploy is undone.
     changed_databases:  the database services that get another password.
+    unfilled:    the claims of an earlier deploy's data copies, which this deploy gives up.
     """
 
     tx: Transaction
@@ -83,6 +91,9 @@ class Changeset:
     plan_notes: list[PlanNote] = field(default_factory=list)
     kept_ids: set[str] = field(default_factory=set)
     changed_databases: list[str] = field(default_factory=list)
+    copies: list[DeployCopy] = field(default_factory=list)
+    cleaning: DeployCleaning | None = None
+    unfilled: list[Claim] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         # Read this first: after any write, a new stack looks as if Docker had created it.

@@ -12,6 +12,7 @@ from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.stacks.core.backups import has_unstarted_backups, list_failed_commands, start_backups
+from manager.stacks.core.data_copies import has_copy_work, list_failed_copies, update_copies
 from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import assess_deploy
@@ -71,6 +72,8 @@ class StackLoop:
         self._queue, self._active_stacks = DelayQueue(), set()
         for revision in view.stack_revisions:
             self._queue.add(revision.stack)
+        for claim in view.claims.by(copy="unready"):
+            self._queue.add(claim.owner)
         for stack in view.list_keys(TASKS, "pull"):
             self._queue.add(stack)
 
@@ -82,6 +85,8 @@ class StackLoop:
             case Task(service_labels=labels):
                 if self._active_stacks and labels.get(NAMESPACE_LABEL) in self._active_stacks:
                     self._queue.add(labels[NAMESPACE_LABEL])
+            case VolumeOperation(owner=stack, origin=origin) if origin:
+                self._queue.add(stack)
             case Node() | Service() | VolumeOperation():
                 for stack in self._active_stacks:
                     self._queue.add(stack)
@@ -97,8 +102,10 @@ class StackLoop:
 
     async def _reconcile_stack(self, stack: str) -> None:
         view, now_ns, started_s = self._store.view(), self._now_ns(), self._clock.now_s()
-        if list_leftover_pull_tasks(view, stack):  # the deploy was aborted, or the stack removed
-            await self._store.update(partial(remove_leftover_pull_tasks, stack=stack))
+        # These also follow a deploy that was aborted, or a stack that was removed.
+        if (has_pulls := list_leftover_pull_tasks(view, stack)) or has_copy_work(view, stack):
+            change = remove_leftover_pull_tasks if has_pulls else update_copies
+            await self._store.update(partial(change, stack=stack))
             self._queue.add(stack)
             return
         revision = find_latest(view, stack)
@@ -124,7 +131,7 @@ class StackLoop:
         if is_failure(revision, advanced):
             tasks = select_failed_tasks(view, revision, services)
             failed_tasks = await read_failed_tasks(self._open_stream, self._clock, view, tasks)
-            failed_tasks += list_failed_commands(view, revision)
+            failed_tasks += list_failed_commands(view, revision) + list_failed_copies(view, stack)
         if advanced is not revision:
             await self._store.update(
                 partial(advance_deploy, stack=stack, failed_tasks=failed_tasks)

@@ -19,10 +19,12 @@ from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.backups import plan_backups
+from manager.stacks.core.cleaning import order_cleaning_steps
+from manager.stacks.core.data_copies import drop_unfilled_claim
 from manager.stacks.core.hotfix import list_related_version_ids
 from manager.stacks.core.kept_credentials import with_deployed_secrets
 from manager.stacks.core.members import take_snapshot
-from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
+from manager.stacks.core.phases import DependencyGraph, build_graph
 from manager.stacks.core.pulls import plan_pulls
 from manager.stacks.secrets_and_configs import get_kind
 from manager.state.core.additions import FIELDS
@@ -69,8 +71,10 @@ def divide_into_steps(
     # Also wait for gate jobs that an earlier deploy or another command has left running.
     running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
     running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
-    steps = order_steps(graph, [*changed, *(job.spec.Name for job in running)])
-    if not baseline.services and (len(steps) == 1 or not changeset.defaults.includes(IMAGE_PHASE)):
+    names = [*changed, *(job.spec.Name for job in running)]
+    steps = [*_plan_data_step(changeset), *order_cleaning_steps(graph, names, changeset.cleaning)]
+    has_phases = changeset.defaults.includes(IMAGE_PHASE) or changeset.cleaning
+    if not baseline.services and (len(steps) == 1 or not has_phases):
         # Write everything at once: no earlier release is at risk, and scripts expect the services
         # to exist as soon as the deploy returns.
         return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
@@ -85,6 +89,7 @@ def divide_into_steps(
     )
     if pulls or backups or len(steps) > 1:
         steps = _add_writes(changeset, request, [*backups, *steps], changed, early)
+        steps = _without_waits_for_loaders(steps, baseline)
         changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
         _undo_changes(changeset, request, services.keys() - changed.keys())
         for job in running:
@@ -108,7 +113,7 @@ def write_step(
         if changeset.errors:
             tx.undo()
         admit()
-    revision = replace(revision, step=DeployStep(step.phase, step.services, backups=step.backups))
+    revision = replace(revision, step=replace(step, writes=None, pending=[], image_checks={}))
     if changeset.errors:
         return revision, changeset.errors
     record_release(tx, revision.number, changeset.watched)
@@ -148,6 +153,28 @@ def _plan_backup_step(changeset: Changeset, baseline: StackSnapshot) -> list[Dep
     return [DeployStep(DeployPhase.BACKUPS, [], backups=backups)] if backups else []
 
 
+def _plan_data_step(changeset: Changeset) -> list[DeployStep]:
+    return [DeployStep(DeployPhase.DATA, [], copies=changeset.copies)] if changeset.copies else []
+
+
+def _list_loaders(step: DeployStep) -> set[str]:
+    """Return the services that load a step's dumps. They get no other task until that is done."""
+    return {copy.service for copy in step.copies if copy.origin.is_dump}
+
+
+def _without_waits_for_loaders(
+    steps: Sequence[DeployStep], baseline: StackSnapshot
+) -> list[DeployStep]:
+    """Let jobs start as soon as a copied database meets their condition. No release is at risk."""
+    new = {name for step in steps for name in _list_loaders(step)} - baseline.services.keys()
+    return [
+        replace(step, services=[name for name in step.services if name not in new])
+        if step.phase is DeployPhase.DEPENDENCIES
+        else step
+        for step in steps
+    ]
+
+
 def _list_early_services(
     graph: DependencyGraph, changed: dict[str, Service], baseline: StackSnapshot
 ) -> set[str]:
@@ -184,6 +211,8 @@ def _move_to_successors(
 def _move_to_first_step(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
     """Move the `early` services to the first step, so that the plan shows when they are written."""
     first, *later = steps
+    if first.copies or first.cleaning:
+        return [first, *_move_to_first_step(later, early.difference(first.services))]
     return [
         replace(first, services=sorted(early.union(first.services))),
         *(replace(step, services=[n for n in step.services if n not in early]) for step in later),
@@ -206,7 +235,8 @@ def _add_writes(
     secrets = {key for key in unwritten if key[0] == "secret" and may_keep}
     result = []
     for step in steps:
-        services = [changed[name] for name in changed.keys() & {*step.services, *early}]
+        ahead = _list_loaders(step) if step.copies or step.cleaning else early
+        services = [changed[name] for name in changed.keys() & {*step.services, *ahead}]
         keys = (
             unwritten
             if step is steps[-1]
@@ -268,6 +298,8 @@ def _undo_changes(
 ) -> None:
     """Undo the tentative writes, but still update credentials of unchanged services."""
     changeset.tx.undo()
+    for claim in changeset.unfilled:
+        drop_unfilled_claim(changeset.tx, claim)
     for claim in changeset.adopted:
         store_claim(changeset.tx, claim)
     auth_updates = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
@@ -295,12 +327,15 @@ def _to_planned_phases(
         PlannedPhase(
             Phase=step.phase,
             Services=sorted(step.services),
-            Jobs=[] if step.pulls else sorted(jobs.intersection(step.services)),
+            Jobs=[]
+            if step.pulls
+            else sorted(jobs.intersection(step.services).union(step.cleaning_jobs)),
             Images=sorted({pull.image for pull in step.pulls}),
-            Volumes=[backup.volume for backup in step.backups],
+            Volumes=[backup.volume for backup in step.backups]
+            + [volume.name for copy in step.copies for volume in copy.volumes],
         )
         for step in steps
-        if step.services or step.backups
+        if step.services or step.backups or step.copies
     ]
 
 

@@ -26,6 +26,7 @@ from skep.api.errors import NotFound
 from skep.api.types.revisions import RevisionDiff
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
+    DeployPhase,
     DeployState,
     ServiceState,
     StackDefaults,
@@ -196,7 +197,8 @@ def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
             for name, saved in revision.snapshot.services.items()
             if (container := saved.spec.TaskTemplate.ContainerSpec)
         },
-        Phase=None if step is None else step.phase,
+        # Clients before 0.5.0 could list no stack while one has a phase that they do not know.
+        Phase=None if step is None or step.phase is DeployPhase.DATA else step.phase,
         Watch=None if revision.watch is None else _to_watch_status(revision.watch),
     )
 

@@ -16,6 +16,7 @@ from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.cleaning import record_cleaning, start_cleaning_jobs
 from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.first_starts import list_interruptions, list_spared_services
 from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
@@ -138,6 +139,7 @@ def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] |
 def store_revision(tx: Transaction, before: StackRevision, revision: StackRevision) -> None:
     """Store a changed revision, together with the effects of its new state or step."""
     if revision.state is DeployState.DEPLOYING and before.next_steps != revision.next_steps:
+        record_cleaning(tx, before, revision)
         revision = _begin_step(tx, revision)
     if revision.state is DeployState.ROLLING_BACK and before.state is not revision.state:
         revision = _roll_back(tx, revision)
@@ -171,7 +173,9 @@ def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
     revision, errors = write_step(
         tx, revision, partial(_authorize_writes, tx, revision, is_undo=False)
     )
-    return fail(revision, "; ".join(errors), tx.now_ns) if errors else revision
+    if errors:
+        return fail(revision, "; ".join(errors), tx.now_ns)
+    return start_cleaning_jobs(tx, revision)
 
 
 def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:

@@ -47,7 +47,7 @@ class CopyTarget:
         """Run one pass over all volumes. Errors: Unavailable if a retry may succeed."""
         find_program("rsync")
         stamps = self.get_stamps(step.OperationID)
-        name = build_staging_name(step.OperationID, 0)  # all volumes are on its disk
+        name = build_staging_name(step.OperationID, step.FirstIndex)  # all volumes are on its disk
         with ExitStack() as files:
             passes = [
                 await self._prepare(env, step, index, files, progress)
@@ -67,17 +67,22 @@ class CopyTarget:
                 else:
                     copied = await stop_at_reserve(env, name, run_live_pass(volume, stale))
                     stamps[volume.remote.name] = copied
+            is_unchanged = step.DetectsChanges and not any([await v.has_changed() for v in passes])
         total_bytes = sum(volume.totals.disk_bytes for volume in passes)
-        return CopyResult(TotalBytes=total_bytes, CopiedBytes=progress.done_bytes)
+        return CopyResult(
+            TotalBytes=total_bytes, CopiedBytes=progress.done_bytes, IsUnchanged=is_unchanged
+        )
 
     async def _prepare(
         self, env: DataEnv, step: CopyVolumes, index: int, files: ExitStack, progress: StepProgress
     ) -> VolumePass:
         volume = step.Offer.Volumes[index]
-        if env.volumes.store.find(volume.Name) is not None:
+        if not step.IsRenamed and env.volumes.store.find(volume.Name) is not None:
             get_plain_volume(env.volumes, volume.Name)  # or the install would fail, after the stop
             check_before_stop(env, volume.Name)
-        name = await create_staging(env.volumes, step.OperationID, index, volume.Owner, empty=False)
+        name = await create_staging(
+            env.volumes, step.OperationID, step.FirstIndex + index, volume.Owner, empty=False
+        )
         remote = RemoteVolume(self.dialer, step, volume.Name)
         return await open_pass(env, remote, name, files, progress)
 

@@ -45,6 +45,12 @@ class VolumePass:
             await run_concurrently(*(self._run(run, [e.path for e in group]) for group in groups))
         await self._run(run)
 
+    async def has_changed(self) -> bool:
+        """Return whether the source has changed since the start of the pass."""
+        with create_listing(self.staging.path.parent) as source:
+            await self.remote.fetch_listing(source)
+            return await finish_in_thread(find_changed, self.listing, source) is not None
+
     async def verify(self) -> None:
         """Compare both volumes' listings. rsync has verified the checksum of each file it sent."""
         directory, name = self.staging.path.parent, self.remote.name

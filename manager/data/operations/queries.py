@@ -38,10 +38,12 @@ class DataEnv(ClusterEnv):
 def list_operations(env: DataEnv, *, has_trials: bool = False) -> list[VolumeOperationStatus]:
     """Return the active and the recent operations, oldest first.
 
-    has_trials:  include trials, whose kind clients before 0.5.0 cannot read.
+    has_trials:  include trials and data copies, whose kinds clients before 0.5.0 cannot read.
     """
     operations = sorted(env.store.view().volume_operations, key=lambda o: (o.sequence, o.id))
-    return [_render_with_progress(env, o) for o in operations if has_trials or o.trial is None]
+    return [
+        _render_with_progress(env, o) for o in operations if has_trials or not (o.trial or o.origin)
+    ]
 
 
 def inspect_operation(env: DataEnv, ref: str) -> VolumeOperationStatus:

@@ -26,7 +26,8 @@ Data = Annotated[DataEnv, Depends(get_cluster_env)]
 @router.get(
     "/cluster/volume-operations",
     openapi_extra=describe(
-        list[VolumeOperationStatus], query={"trials": (bool, "Also list trial restores.")}
+        list[VolumeOperationStatus],
+        query={"trials": (bool, "Also list trial restores and data copies.")},
     ),
 )
 async def get_operations(env: Data, query: Query) -> JsonResponse:

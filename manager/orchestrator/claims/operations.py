@@ -300,6 +300,11 @@ def _stop_claim_tasks(tx: Transaction, claim: Claim) -> list[str]:
     """
     if operations := list_claim_operations(tx, claim):
         raise VolumeBusy(operations[0])
+    if claim.has_unready_copy:
+        raise Conflict(
+            f"the data copy in {claim.name} is not ready: deploy its stack, or delete it with "
+            f"`skep volume rm {claim.name}`"
+        )
     one_offs = (
         task
         for service in list_claim_services(tx, claim)

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.data_copies import describe_awaited_copy
 from manager.orchestrator.core.database_passwords import describe_awaited_password
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.state.core.additions import FIELDS
@@ -121,12 +122,14 @@ class DependencyWait(NamedTuple):
     is_for_node:           the tasks wait for a down node, rather than for a dependency.
     has_unmet_conditions:  a dependency is not ready, whether or not the new tasks wait for it.
     is_for_password:       a database has yet to accept the password that the update brings.
+    is_for_data:           a data copy is not ready, so no task may even be created.
     """
 
     reason: str
     is_for_node: bool
     has_unmet_conditions: bool
     is_for_password: bool = False
+    is_for_data: bool = False
 
 
 def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
@@ -137,6 +140,8 @@ def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
     and for the database whose new password it brings.
     """
     unmet = "" if service.is_removed else describe_unmet_conditions(view, service)
+    if copy := describe_awaited_copy(view, service, lambda: has_started(view, service)):
+        return DependencyWait(copy, is_for_node=False, has_unmet_conditions=True, is_for_data=True)
     database = describe_awaited_password(view, service)
     if reason := (unmet if unmet and not has_started(view, service) else database):
         return DependencyWait(
@@ -214,7 +219,7 @@ def _is_healthy(service: Service, tasks: list[Task]) -> bool:
 
 
 def is_skipped(service: Service) -> bool:
-    """Return whether a stack's rollback has restored a job without running it."""
+    """Return whether a job does not run: a rollback has restored it, or it has no copy to clean."""
     job = service.job
     return job is not None and job.is_waiting and not SCHEDULE.is_set(service.spec.Labels)
 

@@ -49,6 +49,9 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
         draft.group = refresh_record(get_planned_group(draft))
     restart_tasks(draft)
     stop_duplicates(draft)
+    if view.waits_for_data:
+        start_waiting_tasks(draft)  # those that restart an earlier spec
+        return draft.plan()
     if is_global and view.rollout is not None and view.stable is not None:
         roll_out_global(draft, view.rollout, view.stable)
     elif view.aborted_ns:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.objects.service import JobRun, Service
 from skep.api.labels.autoscale import get_policy
-from skep.api.labels.table.services import SCHEDULE
+from skep.api.labels.table.services import CLEANS_DATA, SCHEDULE
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 
 
@@ -37,7 +37,8 @@ def next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun |
     """Return the job run that an update starts. Updating a cron job starts no new run."""
     if job is None or SCHEDULE.is_set(spec.Labels):
         return job
-    return JobRun(iteration=job.iteration + 1, started_ns=now_ns)
+    is_waiting = CLEANS_DATA.read(spec.Labels)  # only a data copy runs it
+    return JobRun(iteration=job.iteration + 1, started_ns=now_ns, is_waiting=is_waiting)
 
 
 def keep_count(service: Service | None, spec: ServiceSpec) -> ServiceSpec:

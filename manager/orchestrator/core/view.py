@@ -25,6 +25,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     log_driver:          the cluster's default log driver.
     history_limit:       the number of terminated tasks to keep per slot; negative keeps all.
     should_rebalance:    running tasks may be moved to balance the load.
+    waits_for_data:      a data copy is not ready. Even a task that waits would create its volume.
     unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
     waits_for_down_node: the tasks are waiting for a node whose daemon is down (anchors.py).
     held_versions:       earlier spec versions whose tasks are also blocked by dependencies.
@@ -88,6 +89,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     allows_stand_ins: bool = False
     is_exclusive_job: bool = False
     waits_for_attempt: bool = False
+    waits_for_data: bool = False
     waits_for_password: bool = False
     moving_task_ids: frozenset[str] = frozenset()
     waits_only_for_group: bool = False

@@ -79,6 +79,8 @@ def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> TaskLo
     pin = Pin() if consumer is None else find_pin(tx, consumer.in_slot(slot))
     if not pin.claims:
         return None
+    if claim := next((claim for claim in pin.claims if claim.has_unready_copy), None):
+        raise Conflict(f"the data copy in {claim.name} is not ready: wait for the stack's deploy")
     if pin.node_id == NO_NODE:
         raise Conflict(f"service {service.spec.Name} {explain_split(tx, pin.claims)}")
     volumes = dict.fromkeys(volume for claim in pin.claims for volume in claim.volumes)

@@ -28,6 +28,7 @@ from manager.state.objects.stack import DeployBackup, StackRevision
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.stacks import find_latest
+from manager.state.queries.volume_ids import list_volume_claims
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.backups import BACKUP_ON_DEPLOY
 from skep.api.types.stacks import NAMESPACE_LABEL, FailedTask, ServiceState
@@ -129,6 +130,8 @@ def list_failed_commands(state: State, revision: StackRevision) -> list[FailedTa
 
 def _may_exist(state: State, settings: BackupSettings) -> bool:
     """Return False for a volume that the deploy will create. In doubt, the backup must be tried."""
+    if any(claim.has_unready_copy for claim in list_volume_claims(state, *settings.volume_id)):
+        return False
     member = find_volume_member(state, settings.volume, settings.owner)
     if member is not None and find_current_member(state, member.service):
         return True

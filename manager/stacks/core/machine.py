@@ -11,7 +11,7 @@
 
 While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each step has a phase:
 
-    IMAGES ─ pulled ─► BACKUPS ─ taken ─► DEPENDENCIES ─ ready ─► JOBS ─ complete ─► SERVICES
+    IMAGES ─► BACKUPS ─► DATA ─ copied ─► DEPENDENCIES ─ ready ─► JOBS ─ complete ─► SERVICES
                                                ▲───── further jobs ─────┘
 
 Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
@@ -113,6 +113,8 @@ def _has_step_ended(revision: StackRevision, unready: Sequence[ServiceProgress])
     step = revision.step
     if _find(unready, ServiceState.FAILED, ServiceState.STOPPING, ServiceState.BACKING_UP):
         return False
+    if any(service.is_copying for service in unready):
+        return False
     states = {service.state for service in unready if step and service.name in step.services}
     # In the pull step, WAITING counts as done: the image is pulled, and the update comes later.
     return states <= ({ServiceState.WAITING} if revision.pulls else set())
@@ -122,8 +124,8 @@ def _wait(
     revision: StackRevision, unready: Sequence[ServiceProgress], now_ns: int
 ) -> tuple[StackRevision, int]:
     states = {service.state for service in unready}
-    if ServiceState.BACKING_UP in states:  # it may take hours, and has its own time-outs
-        return revision, 0
+    if ServiceState.BACKING_UP in states or any(service.is_copying for service in unready):
+        return revision, 0  # it may take hours, and has its own time-outs
     # A service that was created ahead of its step may crash until a later step is applied.
     later = {n for step in revision.next_steps if step.writes for n in step.services}
     crashing = _find([s for s in unready if s.name not in later], ServiceState.CRASHING)

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.dependencies import parse_dependencies
 from manager.state.objects.stack import DeployStep
-from skep.api.labels.table.services import SCHEDULE, Condition
+from skep.api.labels.table.services import CLEANS_DATA, SCHEDULE, Condition
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployPhase, StackSpec
 from skep.api.types.tasks import RestartCondition, RestartPolicy
@@ -56,12 +56,13 @@ def build_graph(stack: str, specs: Collection[ServiceSpec]) -> DependencyGraph:
 
 
 def disable_gate_restarts(stack: StackSpec) -> StackSpec:
-    """Return a stack whose gates are not restarted, unless they have a restart policy."""
+    """Return a stack whose gates and cleaning jobs are not restarted without a restart policy."""
     gates = build_graph(stack.Name, stack.Services).gates
     no_restart = RestartPolicy(Condition=RestartCondition.NONE.value)
     services = [
         replace(spec, TaskTemplate=replace(spec.TaskTemplate, RestartPolicy=no_restart))
-        if spec.Name in gates and spec.TaskTemplate.RestartPolicy is None
+        if (spec.Name in gates or CLEANS_DATA.read(spec.Labels))
+        and spec.TaskTemplate.RestartPolicy is None
         else spec
         for spec in stack.Services
     ]

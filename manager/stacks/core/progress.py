@@ -13,7 +13,9 @@ from manager.rollouts.core.release import has_new_tasks
 from manager.rollouts.core.waits import describe_with_wait
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.backups import iter_backup_progress
+from manager.stacks.core.cleaning import require_cleaning_runs
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavailable
+from manager.stacks.core.data_copies import with_copies
 from manager.stacks.core.first_starts import list_spared_services
 from manager.stacks.core.loopback import find_loopback_fault
 from manager.stacks.core.members import with_network_names
@@ -53,6 +55,9 @@ def assess_deploy(
         services = [_judge_beside_rollout(view, revision, s, now_ns) for s in services]
     services += iter_pending_services(view, revision, now_ns)
     services = _with_backups(view, revision, services) if revision.backups else services
+    if (step := revision.step) is not None:
+        services = with_copies(view, revision.stack, services) if step.copies else services
+        services = require_cleaning_runs(view, step, services) if step.cleaning else services
     return require_primaries(view, revision, services)
 
 

@@ -14,6 +14,7 @@ class ServiceProgress(Struct, frozen=True):
     wake_ns:      when its state may change without any change in the store; 0 for never.
     errors:       the newest errors of its tasks.
     was_ready:    it only holds back the deploy's end, and its tasks are not assessed again.
+    is_copying:   it shows a data copy, which holds back the step and has its own time-outs.
     """
 
     id: str
@@ -24,3 +25,4 @@ class ServiceProgress(Struct, frozen=True):
     wake_ns: int = 0
     errors: tuple[str, ...] = ()
     was_ready: bool = False
+    is_copying: bool = False

@@ -19,11 +19,11 @@ from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node, NodeDrain
-from manager.state.objects.restore import Restore, RestoredVolume
+from manager.state.objects.restore import DumpLoad, Restore, RestoredVolume
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import RemovedValue, Secret
 from manager.state.objects.service import JobRun, Revision, Service
-from manager.state.objects.stack import SavedContent, StackRevision
+from manager.state.objects.stack import DeployStep, SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
@@ -88,6 +88,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "Environment": 5,
         "DataFrom": 5,
     },
+    DeployStep: {"copies": 5, "cleaning": 5},
     SavedContent: {"replaced_ns": 4},
     StackRevision: {
         "environment": 5,
@@ -131,11 +132,13 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "other_backups": 5,
         "rollback_cause": 5,
         "is_stalled": 5,
+        "origin": 5,
     },
     BackupParameters: {"is_live": 5},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},
     Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5, "is_takeover": 5, "group": 5},
+    DumpLoad: {"runs_init_scripts": 5},
     RestoredVolume: {"node_id": 5, "standby": 5},
     AccessSettings: {"former_scopes": 5, "handovers": 5},
     Quota: {"Stacks": 5},
@@ -147,6 +150,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "first_start": 5,
         "last_role": 5,
         "generation": 5,
+        "data_copy": 5,
     },
     Revision: {"stack_revision": 5},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5, "Replication": 5},

@@ -342,6 +342,7 @@ CLAIMS: Table[Claim] = Table(
         "service": _name_index(lambda claim: claim.service_name, "service_name"),
         "source": TableIndex(lambda claim: [*{*claim.sources}], ("volumes", "reserved")),
         "source_name": TableIndex(lambda claim: [claim.name] if claim.source else [], ("source",)),
+        "copy": TableIndex(lambda c: ["unready"] * c.has_unready_copy, ("data_copy", "volumes")),
         "folders": TableIndex(_bind_mount_scope_keys, ("source", "node_id")),
         "unnamed": TableIndex(_anonymous_volume_slot_keys, ("source", "slot", "node_id")),
         "owner": _attribute_index("owner"),

@@ -36,6 +36,17 @@ class FirstStart(Struct, frozen=True, kw_only=True, gc=False):
     has_crashed: bool = False
 
 
+class DataCopy(Struct, frozen=True, kw_only=True, gc=False):
+    """The origin of a volume that a deploy fills from another stack's `volume`.
+
+    time_ns:  when the source was read; 0 until the copy is installed.
+    """
+
+    volume: str
+    time_ns: int = 0
+    needs_cleaning: bool = False
+
+
 class Claim(StoredObject, frozen=True, kw_only=True):
     """The binding of one slot, or of one mount source (a volume or a host path), to a node.
 
@@ -66,6 +77,17 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     first_start: FirstStart | None = None
     last_role: MemberRole | None = None
     generation: int = 0
+    data_copy: DataCopy | None = None
+
+    @property
+    def is_unfilled(self) -> bool:
+        """Whether the volume must not be created, because a data copy will fill it."""
+        return self.data_copy is not None and not self.volumes
+
+    @property
+    def has_unready_copy(self) -> bool:
+        """Whether the volume's data copy has yet to be installed or cleaned."""
+        return self.data_copy is not None and (self.is_unfilled or self.data_copy.needs_cleaning)
 
     @property
     def sources(self) -> list[str]:

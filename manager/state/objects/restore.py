@@ -19,6 +19,7 @@ class DumpLoad(Struct, frozen=True, kw_only=True):
     target: str
     command: str
     task_id: str = ""
+    runs_init_scripts: bool = False
 
 
 class RestorePoint(Struct, frozen=True, kw_only=True):
@@ -62,6 +63,22 @@ class StandbySource(Struct, frozen=True, kw_only=True):
     time_ns: int
     is_sealed: bool = False
     left_file_count: int | None = None
+
+
+class CopyOrigin(Struct, frozen=True, kw_only=True):
+    """The volumes of another stack that a data copy reads, in the order of its own volumes.
+
+    is_shared:        their files are independent, so they may change during the copy.
+    omits_passwords:  the dump is the recipe's `copy_dump`.
+    time_ns:          when the read began; 0 until the target node has all of its data.
+    """
+
+    stack: str
+    volumes: list[str]
+    is_dump: bool = False
+    is_shared: bool = False
+    omits_passwords: bool = False
+    time_ns: int = 0
 
 
 class RestoredVolume(Struct, frozen=True, kw_only=True):

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.preview import Preview
+from manager.state.objects.restore import CopyOrigin, RestoredVolume
 from manager.state.objects.service import ImageCheck
 from skep.api.types.access import Entitlement
 from skep.api.types.assignments import Confinement
@@ -97,12 +98,30 @@ class DeployBackup(Struct, frozen=True, kw_only=True, gc=False):
     repository: str
 
 
+class DeployCopy(Struct, frozen=True, kw_only=True, gc=False):
+    """New volumes that one operation fills. `service` shows its progress, and loads its dump."""
+
+    service: str
+    node_id: str
+    volumes: list[RestoredVolume]
+    origin: CopyOrigin
+
+
+class DeployCleaning(Struct, frozen=True, kw_only=True, gc=False):
+    """The jobs that clean the data copies of some claims, and all services that they depend on."""
+
+    jobs: list[str]
+    dependencies: list[str]
+    claim_ids: list[str]
+
+
 class DeployStep(Struct, frozen=True, gc=False):
-    """One step of a deploy. It ends once its services are ready, or its pulls or backups done.
+    """One step of a deploy. It ends once its services are ready, or its other work is done.
 
     writes:        the part of the deploy request that this step applies; None once it is applied.
     pending:       the services in `writes` at the time of the request. New services have no id.
     image_checks:  the trust policy's results for these services, by name.
+    cleaning:      set in the steps of the cleaning jobs and of their dependencies.
     """
 
     phase: DeployPhase
@@ -112,6 +131,13 @@ class DeployStep(Struct, frozen=True, gc=False):
     pending: list[WatchedService] = field(default_factory=list)
     image_checks: dict[str, ImageCheck] = field(default_factory=dict)
     backups: list[DeployBackup] = field(default_factory=list)
+    copies: list[DeployCopy] = field(default_factory=list)
+    cleaning: DeployCleaning | None = None
+
+    @property
+    def cleaning_jobs(self) -> list[str]:
+        """The cleaning jobs that the step runs."""
+        return [name for name in self.services if self.cleaning and name in self.cleaning.jobs]
 
 
 class WatchPeriod(Struct, frozen=True, kw_only=True, gc=False):

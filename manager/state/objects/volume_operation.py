@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.meta import StoredObject
-from manager.state.objects.restore import GroupRestore, Restore
+from manager.state.objects.restore import CopyOrigin, GroupRestore, Restore
 from manager.state.objects.trial import Trial
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
@@ -73,6 +73,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     rollback_cause:  why it returns to the old data; "" while it goes forward.
     accepts_size:    a backup counts as full, even if it has shrunk.
     trial:           set in a trial, whose volumes are only in `restore`, since it holds none.
+    origin:          set in a data copy, whose new volumes are in `restore`.
     forgotten_ids:   the snapshots that a prune deletes, instead of the expired ones.
     drains:          by node id, the drains that wait for this move.
     """
@@ -106,6 +107,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     drains: dict[str, DrainRequest] = field(default_factory=dict)
     accepts_size: bool = False
     trial: Trial | None = None
+    origin: CopyOrigin | None = None
 
     @property
     def is_active(self) -> bool:
@@ -170,4 +172,6 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         """A name for messages, such as `move of shop_rows`."""
         is_upkeep = self.kind in (VolumeOperationKind.CHECK, VolumeOperationKind.PRUNE)
         subject = self.repository if is_upkeep else ", ".join(self.subjects)
+        if self.origin is not None:
+            return f"copy to {subject}"
         return f"{self.kind} of {subject}" if subject else self.kind.value

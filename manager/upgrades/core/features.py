@@ -116,6 +116,7 @@ IMMEDIATE_ROLLBACKS: Final = Feature(
     name="immediate rollbacks", schema=4, stack_fields=("Immediate",)
 )
 ENVIRONMENTS: Final = Feature(name="environments", schema=5, stack_fields=("Environment",))
+DATA_COPIES: Final = Feature(name="data copies", schema=5, stack_fields=("DataFrom",))
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 _KEPT_SECRETS: Final = Feature(name="rollbacks of services that keep secrets", schema=4)
 _NEWER_SPELLINGS: Final = Feature(name="newer spellings of switches and durations", schema=4)
@@ -181,6 +182,7 @@ FEATURES: Final = (
     REVISION_NOTES,
     ENVIRONMENTS,
     HOTFIXES,
+    DATA_COPIES,
     Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=map_volume_labels),
     Feature(name=BACKUPS.name, schema=4, label=BACKUPS.prefix, is_used=map_mount_backup_labels),
     Feature(

@@ -134,15 +134,29 @@ class DeclaredDatabase(Struct, frozen=True):
 
     def build_dump(self) -> str:
         """Return the dump command. A server's first looks for files that its dump would lack."""
+        return self._build_dump(self.recipe.dump)
+
+    def build_copy_dump(self) -> str:
+        """Return the dump command of a data copy."""
+        return self._build_dump(self.recipe.copy_dump)
+
+    def _build_dump(self, script: str) -> str:
         checks = self._list_dump_checks() if self.recipe.servers else []
-        return self.build_script(_DUMP_FUNCTIONS, *checks, self.recipe.dump)
+        return self.build_script(_DUMP_FUNCTIONS, *checks, script)
 
     def build_load(self) -> str:
         """Return the load command, whose arguments are those of the service."""
+        return self._build_load(self.recipe.load)
+
+    def build_copy_load(self) -> str:
+        """Return the load command of a data copy."""
+        return self._build_load(self.recipe.copy_load)
+
+    def _build_load(self, script: str) -> str:
         if not self._has_plain_arguments:
-            return self.build_script("set --", self.recipe.load)
+            return self.build_script("set --", script)
         has_server = not {*self._container.Args[:1]}.isdisjoint(self.recipe.servers)
-        return self.build_script("shift" if has_server else "", self.recipe.load)
+        return self.build_script("shift" if has_server else "", script)
 
     def build_flush(self) -> str:
         """Return the command before a move's copy; "" if it may not reach the database."""

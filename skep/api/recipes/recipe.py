@@ -38,6 +38,8 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     start:           precedes the image's entrypoint, and may change its arguments.
     set_passwords:   exits with 0 once the server accepts the passwords. It may only log in.
     load:            gets the server's options as arguments, and sees no init scripts.
+    copy_dump:       a dump for another stack, without passwords.
+    copy_load:       loads another stack's dump after the init scripts, and keeps their accounts.
     """
 
     title: str
@@ -62,8 +64,15 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     set_passwords: str = ""
     dump: str
     load: str
+    copy_dump: str = ""
+    copy_load: str = ""
     flush: str
     query: str
+
+    @property
+    def stores_passwords(self) -> bool:
+        """Whether the data, and so its dump, has accounts."""
+        return bool(self.passwords) and self.changed_by != "restart"
 
 
 def _read(name: str) -> dict[str, Any]:

@@ -224,6 +224,8 @@ class DeployPhase(StrEnum):
     """The nodes pull the new images, and nothing has changed yet."""
     BACKUPS = "backups"
     """The volumes with the label `skep.backup.on-deploy` are backed up."""
+    DATA = "data"
+    """The new volumes get a copy of another stack's data. Only a plan names this phase."""
     DEPENDENCIES = "dependencies"
     """The services that the next jobs depend on are created or updated."""
     JOBS = "jobs"
@@ -233,7 +235,7 @@ class DeployPhase(StrEnum):
 
 
 class PlannedPhase(Struct, frozen=True, kw_only=True):
-    """A deploy phase: its services, the jobs among them, the images to pull, volumes to back up."""
+    """A deploy phase: its services, the jobs among them, the images to pull, and its volumes."""
 
     Phase: DeployPhase
     Services: list[str]

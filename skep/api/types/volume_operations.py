@@ -27,6 +27,8 @@ class VolumeOperationKind(StrEnum):
     CLUSTER_BACKUP = "cluster backup"
     TRIAL = "trial"
     """Restore a backup aside, and run its service on it."""
+    COPY = "copy"
+    """Fill new volumes from those of another stack."""
 
 
 class VolumeOperationPhase(StrEnum):

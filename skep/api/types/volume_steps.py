@@ -111,7 +111,10 @@ class VolumeOffer(Struct, frozen=True, kw_only=True):
 class CopyVolumes(Struct, frozen=True, kw_only=True, tag=True):
     """Make the operation's staging volumes equal to a peer's volumes. Result: `CopyResult`.
 
-    IsFinal:  nothing writes to the source: verify the copy, and sync it to disk.
+    IsFinal:         nothing writes to the source: verify the copy, and sync it to disk.
+    IsRenamed:       the copies get other names, so they replace no volume of this node.
+    FirstIndex:      the number of the first staging volume.
+    DetectsChanges:  list the source again after the pass. These three need release 0.5.0.
     """
 
     OperationID: str
@@ -119,13 +122,20 @@ class CopyVolumes(Struct, frozen=True, kw_only=True, tag=True):
     PeerHost: str
     PeerName: str
     IsFinal: bool = False
+    IsRenamed: bool = False
+    FirstIndex: int = 0
+    DetectsChanges: bool = False
 
 
 class CopyResult(Struct, frozen=True, kw_only=True):
-    """The size of the volumes, and how much of it this pass has had to transfer."""
+    """The size of the volumes, and how much of it this pass has had to transfer.
+
+    IsUnchanged:  `DetectsChanges` has found none, so the copy is from one moment.
+    """
 
     TotalBytes: int
     CopiedBytes: int
+    IsUnchanged: bool = False
 
 
 # Standby copies. A copy's id is the `OperationID` of its steps, and `DiscardStaging` deletes it.

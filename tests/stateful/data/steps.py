@@ -46,6 +46,8 @@ class Steps:
             steps.FlushTask: self._flush,
             steps.OfferVolumes: self._offer,
             steps.CopyVolumes: self._copy,
+            steps.StageDump: self._stage_dump,
+            steps.CreateStaging: self._create_staging,
             steps.UpdateStandbyCopy: self._update_standby_copy,
             steps.ReadStandbyCopy: self._read_standby_copy,
             steps.SeedMove: self._seed_move,
@@ -87,9 +89,24 @@ class Steps:
         return steps.VolumeOffer(Volumes=volumes, Port=1, Fingerprint=b"", Ticket=ticket)
 
     async def _copy(self, step):
-        for index, volume in enumerate(step.Offer.Volumes):
-            await self._fill(self._stage(step.OperationID, index, volume.Owner), step, volume.Name)
-        return steps.CopyResult(TotalBytes=1, CopiedBytes=1)
+        peer, is_unchanged = self._cluster.agents[step.Offer.Ticket.decode()], step.DetectsChanges
+        for index, volume in enumerate(step.Offer.Volumes, step.FirstIndex):
+            staging = self._stage(step.OperationID, index, volume.Owner)
+            await self._fill(staging, step, volume.Name)
+            is_unchanged = is_unchanged and staging.writes == peer.steps._get(volume.Name).writes
+        return steps.CopyResult(TotalBytes=1, CopiedBytes=1, IsUnchanged=is_unchanged)
+
+    async def _stage_dump(self, step):
+        for container in self._agent.list_started():
+            if container.spec.name == step.ContainerID:
+                staging = self._stage(step.OperationID, step.Index, step.Owner)
+                await self._transfer(staging, [*self._get(container.volumes[0]).writes])
+                return StepDone()
+        raise Conflict("the dump command cannot start")
+
+    async def _create_staging(self, step):
+        self._stage(step.OperationID, step.Index, step.Owner).writes = []
+        return StepDone()
 
     async def _fill(self, staging, step, name):
         peer = self._cluster.agents[step.Offer.Ticket.decode()]

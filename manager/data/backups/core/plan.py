@@ -19,6 +19,7 @@ from manager.state.objects.volume_operation import BackupParameters, VolumeOpera
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import find_stack_scope, has_volume_access
 from manager.state.queries.targets import is_target
+from manager.state.queries.volume_ids import list_volume_claims
 from skep.api.errors import Conflict, Unavailable
 from skep.api.labels.table.backups import BACKUP_STOP
 from skep.api.types.tasks import TaskState
@@ -61,6 +62,8 @@ def _check_member(state: State, member: SetMember) -> str:
     """Check that a volume can be backed up; return its snapshot's owner. Errors: Conflict."""
     settings, location = member.settings, member.location
     name, owner = location.name, location.owner
+    if any(claim.has_unready_copy for claim in list_volume_claims(state, name, owner)):
+        raise Conflict(f"the data copy in {name} is not ready: deploy its stack first")
     # The snapshot's owner can read it, so a stack gets an unowned volume only if it may mount it.
     if not owner and has_volume_access(state, settings.owner, name, ""):
         owner = settings.owner

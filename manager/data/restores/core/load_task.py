@@ -116,7 +116,8 @@ def build_load_task(
     ]
     container = replace(container, Mounts=mounts)
     database = find_database(service.spec.TaskTemplate, service.spec.Labels)
-    if database is not None and database.recipe.servers and not _has_own_load(service, load.target):
+    has_server = database is not None and database.recipe.servers
+    if has_server and not (load.runs_init_scripts or _has_own_load(service, load.target)):
         container = _hide_init_scripts(container)
     spec = replace(
         task.spec,

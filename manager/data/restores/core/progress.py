@@ -74,7 +74,7 @@ def settle_claims(tx: Transaction, operation: VolumeOperation) -> VolumeOperatio
         )
         if claim.source in restore.given_up:
             # A reservation keeps the services together, and lets the node create the volume.
-            settled = replace(claim, volumes=[], reserved=[claim.source])
+            settled = replace(claim, volumes=[], reserved=[claim.source], data_copy=None)
         if claim.first_start is not None and claim.first_start.source in operation.volumes:
             settled = replace(settled, first_start=None)
         if settled != claim:

@@ -25,12 +25,13 @@ def explain_pause(state: State, plan: StandbyPlan, copy_id: str) -> str:
         if (node := state.nodes.get(node_id)) is None or not has_session(node):
             return f"{get_node_name(state, node_id)} is not connected"
     for volume in copy.volumes:
-        if all(c.node_id != home_id for c in list_volume_claims(state, volume.name, volume.owner)):
-            return f"{volume.name} has another home"
+        claims = list_volume_claims(state, volume.name, volume.owner)
+        if all(claim.node_id != home_id or claim.has_unready_copy for claim in claims):
+            return f"{volume.name} has another home, or a data copy that is not ready"
         for operation in list_volume_operations(state, volume.name, volume.owner):
             if operation.is_active and _goes_first(operation, copy):
                 return f"it waits for the {operation.title}"
-    if copy.dump_node_id and _is_migrating(state, copy.owner):
+    if copy.dump_node_id and is_migrating(state, copy.owner):
         return "it waits for the jobs of a deploy"
     return ""
 
@@ -45,7 +46,7 @@ def _goes_first(operation: VolumeOperation, copy: StandbyCopy) -> bool:
     return operation.holds_claims or bool(copy.dump_node_id)  # their hooks must not overlap
 
 
-def _is_migrating(state: State, stack: str) -> bool:
+def is_migrating(state: State, stack: str) -> bool:
     """Return whether a deploy runs a job, which could wait for the locks of a dump."""
     latest = find_latest(state, stack) if stack else None
     if latest is None or latest.state.is_final:

@@ -143,6 +143,29 @@ SCHEDULE: Final = Label(
     ),
     help="Runs a job at the times of a cron expression.",
 )
+CLEANS_DATA: Final[Label[bool]] = Label(
+    name="skep.cleans-data",
+    type=BOOLEAN,
+    topic=Topic("data copies", "reference/preview-data.md"),
+    since="0.5.0",
+    access=Access.USER,
+    default="false",
+    needs=(
+        Prerequisite(
+            "a replicated job with a task, and without a schedule",
+            is_met_by_service=lambda spec: (
+                not CLEANS_DATA.read(spec.Labels)
+                or (
+                    spec.Mode.ReplicatedJob
+                    and spec.Mode.ReplicatedJob.TotalCompletions != 0
+                    and not SCHEDULE.is_set(spec.Labels)
+                )
+            ),
+        ),
+    ),
+    help="Runs a job only after `--data-from` has copied data, and before all services that it "
+    "does not depend on.",
+)
 SCHEDULE_TIMEZONE: Final = Label(
     name="skep.schedule.timezone",
     type=text("a time zone, such as Europe/Berlin"),

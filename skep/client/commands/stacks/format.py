@@ -101,7 +101,7 @@ def format_phases(phases: Sequence[PlannedPhase]) -> Iterator[str]:
     for number, phase in enumerate(phases, 1):
         names = {
             "pull": [_DIGEST.sub(r"\1", image) for image in phase.Images],
-            "back up": phase.Volumes,
+            "fill" if phase.Phase is DeployPhase.DATA else "back up": phase.Volumes,
             "deploy": [] if phase.Images else [n for n in phase.Services if n not in phase.Jobs],
             "run": phase.Jobs,
         }

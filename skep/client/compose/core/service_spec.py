@@ -14,7 +14,7 @@ from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.http import HTTP
 from skep.api.labels.table.networks import DNS_EARLY, PUBLISH_ADDRESS
 from skep.api.labels.table.rollouts import ROLLOUTS
-from skep.api.labels.table.services import DEPENDS_ON, MAY_EXIT
+from skep.api.labels.table.services import CLEANS_DATA, DEPENDS_ON, MAY_EXIT
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
@@ -147,7 +147,8 @@ def _get_key_or_deploy_value(service: Section, key: str, path: str, report: Repo
 
 def _convert_mode(service: Section, must_complete: bool, report: Report) -> ServiceMode:
     deploy = service.get("deploy", {})
-    mode = deploy.get("mode") or ("replicated-job" if must_complete else "replicated")
+    is_job = must_complete or CLEANS_DATA.read(deploy.get("labels", {}))
+    mode = deploy.get("mode") or ("replicated-job" if is_job else "replicated")
     replicas = _get_key_or_deploy_value(service, "scale", "replicas", report)
     if must_complete and not mode.endswith("-job"):
         text = "must be a job, because another service waits for it to complete"
