@@ -216,6 +216,9 @@ bench-deploy: test-environment ## measure a deploy from source beside Docker's, 
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
+bench-preview: test-environment ## measure a preview with a copy of 100 MB of data
+	$(BIN)/python -m bench.deploys.preview $(ARGS)
+
 bench-gateway: test-environment ## measure the HTTP gateway: rollouts on three nodes, then speed beside HAProxy and Traefik
 	@packaging/system_packages.sh bench
 	$(BIN)/python -m bench.gateway.rollouts

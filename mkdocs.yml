@@ -169,6 +169,7 @@ nav:
           - reference/switchovers.md
           - reference/member-data.md
           - reference/standby-copies.md
+          - reference/preview-data.md
           - reference/cluster-volumes.md
           - reference/backups.md
           - reference/backup-recipes.md

@@ -15,10 +15,9 @@ from manager.orchestrator.claims.core.mounts import to_data_mount
 from manager.orchestrator.core.data_copies import is_mounted
 from manager.orchestrator.core.overlap import receives_traffic
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.admission import is_stack_name
 from manager.stacks.core.data_copies import drop_unfilled_claim, list_active_copies
 from manager.stacks.core.phases import build_graph
-from manager.state.core.names import quoted
+from manager.state.core.names import check_stack_name
 from manager.state.objects.claim import DataCopy
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import DeployCleaning
@@ -51,8 +50,9 @@ def check_data_source(
         return
     if state.schema < DATA_COPIES.schema:
         raise FeatureUnavailable(DATA_COPIES)
-    if source == request.Spec.Name or not is_stack_name(source):
-        raise InvalidArgument(f"cannot copy data from {quoted(source[:100])}: name another stack")
+    check_stack_name(source)
+    if source == request.Spec.Name:
+        raise InvalidArgument(f"stack {source} cannot copy its own data: name another stack")
     if rights is not UNRESTRICTED:
         rights.require("export", "stack", source)
 

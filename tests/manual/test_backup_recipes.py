@@ -202,6 +202,29 @@ def test_recipe_brings_the_rows_back(swarm, name):
 @pytest.mark.usefixtures("s3")
 @pytest.mark.parametrize(
     "name",
+    [
+        *("postgres-wal", "redis", "sqlite"),
+        *(pytest.param(name, marks=pytest.mark.soak) for name in ("mysql", "mariadb", "mongo")),
+    ],
+)
+def test_data_copy_has_the_rows_and_its_own_password(swarm, name):
+    manager, (compose, client, (create, _, read)) = swarm[0], RECIPES[name]
+    source, copy = f"source-{name}", f"copy-{name}"
+    manager.docker("load", stdin=save_database(name.partition("-")[0]))
+    deploy(manager, source, yaml.safe_dump(compose))
+    run_client(manager, source, client, create)
+    (shell.home(manager) / "other.txt").write_text("other")
+    text = yaml.safe_dump(compose | {"secrets": {"db_password": {"file": "other.txt"}}})
+
+    deploy(manager, f"--data-from {source} {copy}", text.replace(PASSWORD, "other"))
+
+    assert run_client(manager, copy, client.replace(PASSWORD, "other"), read) == "kept"
+    manager.docker("stack", "rm", source, copy)
+
+
+@pytest.mark.usefixtures("s3")
+@pytest.mark.parametrize(
+    "name",
     ["postgres", "redis", *(pytest.param(n, marks=pytest.mark.soak) for n in ("mysql", "mariadb"))],
 )
 def test_health_check_and_backup_of_skep_init_work(swarm, name):

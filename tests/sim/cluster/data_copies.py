@@ -41,7 +41,6 @@ def build_services(stack, *, cleaner="clean:1", node="", is_group=False, use="sh
     database = {"skep.backup.dump": "dump", "skep.backup.load": "load"} | (
         LABELS if is_group else {}
     )
-    database["skep.backup.repository"] = "backups"
     needs_db = {"skep.depends_on": "db:healthy"}
     cleans = needs_db | {"skep.cleans-data": "true"}
     return [
@@ -69,10 +68,6 @@ class CopiedStack:
 
     async def install(self, **options) -> CopiedStack:
         """Deploy staging, and give it data."""
-        repository = b"RESTIC_REPOSITORY=/backups\nRESTIC_PASSWORD=password\n"
-        await self._cluster.request(
-            "POST", "/secrets/create", {"Name": "backups", "Data": repository}
-        )
         spec = {"Name": "staging", "Services": build_services("staging", **options)}
         await self._cluster.request("POST", "/stacks/staging/deploy", {"Spec": spec})
         assert await self.settle("staging") == ""
