@@ -59,7 +59,9 @@ def run_staging():
         tempfile.TemporaryDirectory(prefix="laptop-") as folder,
         run_machines(laptop := Path(folder)) as machines,
     ):
-        machines[0].docker("load", stdin=save_hub_images(), timeout_s=300)
+        archive = save_hub_images()
+        for machine in machines:  # or a node would ask the registry
+            machine.docker("load", stdin=archive, timeout_s=300)
         for name in ("Dockerfile", "shop.py", "users.sql"):
             shutil.copy(ROOT / "examples/shop" / name, laptop)
         compose = yaml.safe_load((ROOT / "examples/shop/compose.yaml").read_text())

@@ -637,6 +637,7 @@ export interface Quota {
   CPUs?: number | null;
   Memory?: string | null;
   Tasks?: number | null;
+  Stacks?: number | null;
 }
 
 export interface ReplicatedJob {
@@ -794,6 +795,7 @@ export interface ScopeStatus {
   Tasks: number;
   NanoCPUs: number;
   MemoryBytes: number;
+  Stacks: number;
 }
 
 export interface SeccompOptions {
@@ -962,7 +964,7 @@ export interface StackHistoryEntry {
   Message: string;
   Commit: string;
   Images: Record<string, string>;
-  Phase: "images" | "backups" | "dependencies" | "jobs" | "services" | null;
+  Phase: "images" | "backups" | "data" | "dependencies" | "jobs" | "services" | null;
   Watch: WatchStatus | null;
   Defaults: "0.3.0" | "0.4.0" | "0.5.0" | null;
 }
@@ -1179,7 +1181,7 @@ export interface VolumeListing {
 
 export interface VolumeOperationStatus {
   ID: string;
-  Kind: "move" | "backup" | "restore" | "check" | "prune" | "cluster backup" | "trial";
+  Kind: "move" | "backup" | "restore" | "check" | "prune" | "cluster backup" | "trial" | "copy";
   Phase: "preparing" | "stopping" | "finishing" | "starting" | "completed" | "failed";
   Volumes: Array<string>;
   Services: Array<string>;
