@@ -154,6 +154,7 @@ nav:
       - Traffic:
           - reference/gateway.md
           - reference/gateway-options.md
+          - reference/wildcard-certificates.md
           - reference/gateway-logs.md
           - reference/proxies.md
           - reference/networks.md

@@ -26,6 +26,7 @@ from manager.data.operations.loop import OperationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.features import AllFeaturesEnv, start_term
 from manager.gateway.acme_client import AcmeClient
+from manager.gateway.dns01.process import send_txt_request
 from manager.health.core.reports import HealthReports
 from manager.images.tracker import ImageTracker
 from manager.images.warnings import has_local_image, list_image_warnings
@@ -275,6 +276,7 @@ def _create_features_env(
         issuer=issuer,
         metrics_provider=HttpMetricsProvider(),
         connect_acme=AcmeClient,
+        send_txt_request=send_txt_request,
         unreachable_managers=core.status.unreachable_managers,
         is_host_up=core.adapters.is_host_up,
         keep_verifier_ready=image_verifier.keep_ready,

@@ -88,6 +88,9 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need tcpdump has tcpdump
     need prometheus has prometheus
     need pebble has pebble
+    need knot has_server knotd
+    need pdns-server has_server pdns_server
+    need pdns-backend-sqlite3 test -d /usr/share/pdns-backend-sqlite3
     need nginx-light has_server nginx
     need debootstrap has debootstrap
     need e2fsprogs has_server mkfs.ext4
@@ -125,6 +128,12 @@ if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     if [[ " ${missing[*]} " = *" openssh-server "* ]]; then
         systemctl disable -q --now ssh.service ssh.socket 2>/dev/null || true
     fi
+    # The same goes for the name servers.
+    for package in knot pdns-server; do
+        if [[ " ${missing[*]} " = *" $package "* ]]; then
+            systemctl disable -q --now "${package%-server}.service" 2>/dev/null || true
+        fi
+    done
     exit 0
 fi
 

@@ -18,7 +18,14 @@ from typing import TYPE_CHECKING, Any
 from cryptography import x509
 
 from manager.gateway.core.acme_settings import AcmeSettings
-from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
+from manager.gateway.core.orders import (
+    AcmeError,
+    DnsChallenge,
+    OrderProgress,
+    OrderStatus,
+    RenewalInfo,
+)
+from manager.gateway.core.wildcards import is_wildcard, list_certificate_names
 from skep.api.labels.table.cluster import ACME_CA
 from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
 from skep.api.outbound.requests_session import create_session, describe_root_cause
@@ -59,7 +66,10 @@ class AcmeClient:
         """Create an order for a certificate; return the order's URL."""
         from acme import messages
 
-        identifiers = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
+        identifiers = [
+            messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=name)
+            for name in list_certificate_names(host)
+        ]
         with self._translate_errors():
             directory = self._get_client().directory
         if "renewalInfo" in directory.to_partial_json() and (
@@ -86,21 +96,21 @@ class AcmeClient:
                 return OrderProgress(OrderStatus.READY, order.finalize)
             if order.status == messages.STATUS_PROCESSING:
                 return OrderProgress(OrderStatus.WAITING, retry_after_s=self._parse_retry_after_s())
-            return self._read_challenge(order)
+            return self._read_challenges(order)
 
     def answer_challenge(self, url: str) -> None:
-        """Notify the ACME server that an HTTP-01 challenge is ready for validation."""
+        """Notify the ACME server that a challenge is ready for validation."""
         from acme import challenges
 
         with self._translate_errors():
-            self._post(url, challenges.HTTP01Response())
+            self._post(url, challenges.HTTP01Response())  # an empty object, as for DNS-01
 
     def finalize(self, url: str, host: str, key: bytes) -> None:
         """Finalize a ready order by submitting a CSR for `key`, a private key in PEM."""
         from acme import crypto_util, messages
 
         with self._translate_errors():
-            csr = x509.load_pem_x509_csr(crypto_util.make_csr(key, [host]))
+            csr = x509.load_pem_x509_csr(crypto_util.make_csr(key, list_certificate_names(host)))
             self._post(url, messages.CertificateRequest(csr=csr))
 
     def download(self, url: str) -> bytes:
@@ -124,25 +134,33 @@ class AcmeClient:
         with self._translate_errors():
             return self._post(self._get_client().directory["newOrder"], order).headers["Location"]
 
-    def _read_challenge(self, order: messages.Order) -> OrderProgress:
+    def _read_challenges(self, order: messages.Order) -> OrderProgress:
         from acme import challenges, messages
 
-        [url] = order.authorizations
-        authorization = messages.Authorization.from_json(self._post(url).json())
-        http_challenges = [
-            c for c in authorization.challenges if isinstance(c.chall, challenges.HTTP01)
+        uses_dns = any(is_wildcard(identifier.value) for identifier in order.identifiers or ())
+        kind = challenges.DNS01 if uses_dns else challenges.HTTP01
+        authorizations = [
+            messages.Authorization.from_json(self._post(url).json()) for url in order.authorizations
         ]
         if order.status != messages.STATUS_PENDING:
-            error = next(
-                (challenge.error for challenge in http_challenges if challenge.error), order.error
-            )
+            errors = (c.error for a in authorizations for c in a.challenges if c.error)
+            error = next(errors, order.error)
             reason = _describe_error(error) if error else "the CA has invalidated the order"
             raise AcmeError(reason, is_refusal=True)
-        if authorization.status == messages.STATUS_PENDING:
-            if not http_challenges:
-                raise AcmeError("the CA offers no HTTP-01 challenge", is_refusal=True)
-            if http_challenges[0].status == messages.STATUS_PENDING:
-                return OrderProgress(OrderStatus.CHALLENGED, http_challenges[0].uri)
+        pending = []
+        for authorization in authorizations:
+            if authorization.status == messages.STATUS_PENDING:
+                offered = [c for c in authorization.challenges if isinstance(c.chall, kind)]
+                if not offered:
+                    reason = f"the CA offers no {kind.typ.upper()} challenge"
+                    raise AcmeError(reason, is_refusal=True)
+                if offered[0].status == messages.STATUS_PENDING:
+                    pending.append(offered[0])
+        if pending and uses_dns:
+            values = (DnsChallenge(c.uri, c.validation(self._network.key)) for c in pending)
+            return OrderProgress(OrderStatus.CHALLENGED, dns_challenges=tuple(values))
+        if pending:
+            return OrderProgress(OrderStatus.CHALLENGED, pending[0].uri)
         return OrderProgress(OrderStatus.WAITING, retry_after_s=self._parse_retry_after_s())
 
     def _get_client(self) -> client.ClientV2:

@@ -16,7 +16,7 @@ class AcmeServer(Protocol):
     """
 
     def place_order(self, host: str, replaced_pem: bytes = b"") -> str:
-        """Create an order for a certificate; return the order's URL.
+        """Order a certificate; return the order's URL. A wildcard includes its apex.
 
         replaced_pem: the certificate of this CA that the order renews, if any.
         """
@@ -27,7 +27,7 @@ class AcmeServer(Protocol):
         ...
 
     def answer_challenge(self, url: str) -> None:
-        """Notify the ACME server that an HTTP-01 challenge is ready for validation."""
+        """Notify the ACME server that a challenge is ready for validation."""
         ...
 
     def finalize(self, url: str, host: str, key: bytes) -> None:

@@ -14,6 +14,7 @@ from typing import TypeVar
 
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from msgspec.structs import replace
 
 from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.core.acme_settings import AcmeSettings
@@ -57,7 +58,7 @@ class AcmeSession:
             # The connection is removed from the cache during the call, so that the next call
             # reconnects after an error. The server may have lost the account, and a thread that
             # timed out may still be using the connection.
-            cache_key = settings, account_key
+            cache_key = replace(settings, zones_id=""), account_key
             server, self._cached_servers = self._cached_servers.get(cache_key), {}
             if server is None:
                 await import_library("acme.client")

@@ -12,9 +12,17 @@ from msgspec.structs import replace
 
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
-from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
+from manager.gateway.core.orders import (
+    AcmeError,
+    DnsChallenge,
+    OrderProgress,
+    OrderStatus,
+    RenewalInfo,
+)
 from manager.gateway.core.routes import build_route
 from manager.gateway.core.status import build_gateway_status
+from manager.gateway.core.wildcards import is_wildcard, list_certificate_names
+from manager.gateway.dns01.request import SendTxtRequest
 from manager.networks.operations import add_network, new_ingress_network
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
@@ -24,6 +32,7 @@ from skep.api.types.gateway import HttpRoute
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.process.tasks import cancel
+from tests.fakes.dns_zones import FakeZones
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.orchestrator.core.world import replicas, spec
@@ -63,6 +72,9 @@ class FakeAcmeServer:
         order = self._order(url)
         if order.status is OrderStatus.READY and order.host in self.failing:
             raise AcmeError("no such name", is_refusal=True)
+        if order.status is OrderStatus.CHALLENGED and is_wildcard(order.host):
+            challenges = DnsChallenge(url, f"wildcard-{url}"), DnsChallenge(url, f"apex-{url}")
+            return OrderProgress(order.status, dns_challenges=challenges)
         return OrderProgress(order.status, url)
 
     def answer_challenge(self, url: str) -> None:
@@ -71,7 +83,9 @@ class FakeAcmeServer:
     def finalize(self, url: str, host: str, key: bytes) -> None:
         order = self._order(url)
         certificate = make_certificate(
-            host, key=load_pem_private_key(key, None), start_ns=self._now_ns()
+            *list_certificate_names(host),
+            key=load_pem_private_key(key, None),
+            start_ns=self._now_ns(),
         )
         order.status, order.chain = OrderStatus.VALID, certificate.chain
 
@@ -110,6 +124,8 @@ class HttpsCluster:
         self.env = services.cluster.env
         self.acme = FakeAcmeServer(services.now_ns)
         self.connect: ConnectAcme = lambda *_: self.acme
+        self.zones = FakeZones()
+        self.send_txt_request: SendTxtRequest = self.zones.send
         self.confirms = asyncio.Event()
         self.confirms.set()
         self._running: list[asyncio.Task[None]] = []
@@ -118,7 +134,9 @@ class HttpsCluster:
         """Start a new leader's loop in place of the current one."""
         await self.stop()
         store, clock = self.services.store, self.services.clock
-        loop = CertificateLoop(store, clock, store.now_ns, self.connect, self.confirms.wait)
+        loop = CertificateLoop(
+            store, clock, store.now_ns, self.connect, self.send_txt_request, self.confirms.wait
+        )
         self._running = [asyncio.create_task(loop.run())]
 
     async def stop(self) -> None:
@@ -141,6 +159,11 @@ class HttpsCluster:
         [cluster] = self.services.store.view().clusters
         new_spec = replace(cluster.spec, Labels={**cluster.spec.Labels, **labels})
         await update_swarm(self.env, cluster.meta.version_index, new_spec, RotationFlags())
+
+    async def use_zones(self, zones: bytes) -> None:
+        """Configure wildcards, in the secret `zones`."""
+        await self.add_secret("zones", zones)
+        await self.label({"skep.acme.dns": "zones"})
 
     def route(self, service: str = "web") -> HttpRoute:
         """Return a service's route on the ingress network."""

@@ -75,6 +75,7 @@ STORED_TIMES: Final[Mapping[type[Struct], Mapping[str, TimeKind]]] = {
     ),
     certificate.OrderFailure: _list("at_ns", deadlines="retry_after_ns"),
     certificate.PendingOrder: _list("placed_ns"),
+    certificate.TxtRecord: _list(deadlines="retry_ns"),
     claim.FirstStart: _list("started_ns"),
     cluster.Cluster: _list("backups_paused_ns", fixed="removed_nodes"),
     cluster.ExpiringToken: _list(deadlines="expires_ns"),

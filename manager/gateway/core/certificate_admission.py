@@ -21,12 +21,14 @@ from manager.gateway.core.usability import (
     list_defects,
     list_downgrades,
 )
+from manager.gateway.core.wildcards import is_wildcard, load_wildcards
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.errors import InvalidArgument
 from skep.api.labels.certificate import CertificateSettings, get_certificate_settings
+from skep.api.labels.table.cluster import ACME_DNS
 from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_TARGET_PORT
 from skep.api.types.services import ServiceSpec
 
@@ -40,7 +42,10 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     """
     settings = get_certificate_settings(spec.Labels)
     warnings = list(_iter_precedence_warnings(tx, spec, stored))
-    if settings is None or settings.is_acme:
+    if settings is None:
+        return warnings
+    if settings.is_acme:
+        _check_wildcard_hosts(tx, settings, stored)
         return warnings
     certificate = load_secret_certificate(tx, spec, settings)
     # Older releases did not validate the label. An unchanged label must not block updates.
@@ -86,6 +91,20 @@ def list_services_using_certificate(tx: Transaction, secret: Secret) -> list[str
         for service, certificate in _iter_service_certificates(tx, tx.services, secret)
         if secret.id in certificate.secret_ids or secret.spec.Name in certificate.secret_names
     ]
+
+
+def _check_wildcard_hosts(
+    tx: Transaction, settings: CertificateSettings, stored: Service | None
+) -> None:
+    """Reject a new wildcard host name for which no ACME certificate is ordered."""
+    old = get_certificate_settings(stored.spec.Labels) if stored else None
+    allowed = {*load_wildcards(tx), *(old.hosts if old and old.is_acme else ())}
+    for host in settings.hosts:
+        if is_wildcard(host) and host not in allowed:
+            raise HTTP_CERTIFICATE.error(
+                f"acme cannot get a certificate for the wildcard {host}: list host names, or put a "
+                f"certificate into a secret, or add the wildcard to the swarm's {ACME_DNS}"
+            )
 
 
 def _iter_service_certificates(

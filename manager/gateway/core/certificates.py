@@ -14,6 +14,13 @@ from msgspec.structs import replace
 from manager.allocator.core.gateway_networks import select_host_route_network
 from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.gateway.core.pem import CertificateBundle
+from manager.gateway.core.wildcards import (
+    is_wildcard,
+    is_zones_secret,
+    list_covering_wildcards,
+    list_possible_wildcards,
+    load_wildcards,
+)
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
@@ -25,6 +32,7 @@ from manager.state.objects.certificate import (
     IssuedCertificate,
     certificate_id,
 )
+from manager.state.objects.cluster import Cluster
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
@@ -34,6 +42,7 @@ from skep.api.labels.certificate import (
     get_certificate_settings,
     list_host_names,
 )
+from skep.api.labels.table.cluster import ACME_DNS
 from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE
 from skep.api.types.gateway import HostCertificate, HttpRoute
 from skep.api.types.nodes import has_engine
@@ -56,6 +65,12 @@ def list_https_services(state: View | Transaction, host: str) -> list[Service]:
     return sorted(state.services.by(https_host=host), key=lambda service: service.meta.created_ns)
 
 
+def list_https_hosts(view: View) -> list[str]:
+    """Return the host names of all services that configure a certificate."""
+    services = view.services.by(label=HTTP_CERTIFICATE.name)
+    return sorted({host for service in services for host in list_host_names(service.spec.Labels)})
+
+
 def uses_acme(view: View, host: str) -> bool:
     """Return whether the certificate of a host name must come from the ACME CA."""
     services = list_https_services(view, host)
@@ -66,11 +81,34 @@ def uses_acme(view: View, host: str) -> bool:
 def get_acme_service_update_ns(view: View, host: str) -> int | None:
     """Return the latest update time of the services that use an ACME certificate for `host`.
 
-    Returns None if the host name does not use ACME.
+    Returns None if the host name needs no ACME certificate of its own. A configured wildcard
+    needs no service, and has the time 0.
     """
-    if not uses_acme(view, host):
+    if is_wildcard(host):
+        return 0 if host in load_wildcards(view) else None
+    if not uses_acme(view, host) or find_ordered_name(view, host) != host:
         return None
     return max(service.meta.updated_ns for service in list_https_services(view, host))
+
+
+def find_ordered_name(view: View, host: str) -> str:
+    """Return the name whose orders provide a host name's ACME certificate: a wildcard, or itself.
+
+    A name that already has a certificate keeps renewing it while the wildcard's first order fails,
+    so that a mistake in the zones takes no site down.
+    """
+    if not (wildcards := list_covering_wildcards(view, host)):
+        return host
+    if issued_wildcard := next((name for name in wildcards if get_issued(view, name)), None):
+        return issued_wildcard
+    stored = view.unfiltered.certificates.get(certificate_id(wildcards[0]))
+    return host if stored and stored.failure and get_issued(view, host) else wildcards[0]
+
+
+def get_issued(view: View, name: str) -> IssuedCertificate | None:
+    """Return the certificate that was last issued for exactly this host name or wildcard."""
+    stored = view.unfiltered.certificates.get(certificate_id(name))
+    return stored.issued if stored else None
 
 
 def are_gateways_attached(view: View, host: str) -> bool:
@@ -94,9 +132,10 @@ def select_certificate(view: View, host: str) -> ServedCertificate | None:
     """Return the certificate of a host name; None if the host is served over plain HTTP."""
     for spec, settings in _iter_certificate_settings(list_https_services(view, host)):
         if settings.is_acme:
-            acme_certificate = view.unfiltered.certificates.get(certificate_id(host))
-            if acme_certificate is not None and acme_certificate.issued is not None:
-                return ServedCertificate(ACME, acme_certificate.issued)
+            # A wildcard that is no longer configured serves until the name has its own certificate.
+            for name in (find_ordered_name(view, host), host, *list_possible_wildcards(host)):
+                if (issued := get_issued(view, name)) is not None:
+                    return ServedCertificate(ACME, issued)
         elif host in settings.hosts:
             certificate = load_secret_certificate(view, spec, settings)
             if certificate.bundle is not None:
@@ -116,7 +155,7 @@ def with_certificates(view: View, route: HttpRoute) -> HttpRoute:
         if (served := select_certificate(view, host)) is not None:
             names_by_pem.setdefault(served.bundle.pem, []).append(host)
     account = view.acme_accounts.get(ACCOUNT_ID)
-    needs_acme = any(uses_acme(view, host) for host in hosts)
+    needs_acme = any(uses_acme(view, host) and not is_wildcard(host) for host in hosts)
     return replace(
         route,
         certificates=tuple(
@@ -141,9 +180,11 @@ def _iter_affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
             previous is None or previous.issued != certificate.issued
         ):
             yield certificate.host
-        case AcmeAccount():
-            for service in view.services.by(label=HTTP_CERTIFICATE.name):
-                yield from list_host_names(service.spec.Labels)
+            if is_wildcard(certificate.host):
+                hosts = list_https_hosts(view)
+                yield from (h for h in hosts if certificate.host in list_possible_wildcards(h))
+        case _ if _affects_all_hosts(view, event):
+            yield from list_https_hosts(view)
         case Secret() as secret:
             services = view.services.by(label=HTTP_CERTIFICATE.name)
             for _, settings in _iter_certificate_settings(services):
@@ -158,6 +199,15 @@ def _iter_affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
                 services = [service] if previous is None else [previous, service]
                 for _, settings in _iter_certificate_settings(services):
                     yield from settings.hosts
+
+
+def _affects_all_hosts(view: View, event: StoreEvent) -> bool:
+    match event.object:
+        case Cluster() as cluster if event.old is not None:
+            return ACME_DNS.read(cluster.spec.Labels) != ACME_DNS.read(event.old.spec.Labels)
+        case Secret() as secret:
+            return is_zones_secret(view, secret)
+    return isinstance(event.object, AcmeAccount)
 
 
 def may_refer_to(settings: CertificateSettings, secret: Secret) -> bool:

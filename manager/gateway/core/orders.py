@@ -9,6 +9,7 @@
 
 An issued certificate is served until the next one replaces it. FETCH_RENEWAL_INFO adjusts its
 renewal time (ARI, RFC 9773), and DELETE removes an unused certificate once it has expired.
+A wildcard's challenges wait for the name servers instead, and CLEAN_UP removes their TXT values.
 All state is in the stored `Certificate`, so a new leader continues where the last one stopped.
 """
 
@@ -22,6 +23,8 @@ from msgspec.structs import replace
 
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.pem import UnusablePem, read_bundle
+from manager.gateway.core.txt_records import list_stale_records
+from manager.gateway.core.wildcards import list_certificate_names
 from manager.state.objects.certificate import (
     Certificate,
     IssuedCertificate,
@@ -47,6 +50,7 @@ class OrderStep(Enum):
     PLACE = auto()
     CONTINUE = auto()
     FETCH_RENEWAL_INFO = auto()
+    CLEAN_UP = auto()
     DELETE = auto()
 
 
@@ -62,12 +66,23 @@ class OrderStatus(Enum):
     VALID = auto()
 
 
+class DnsChallenge(Struct, frozen=True):
+    """An unanswered DNS-01 challenge, and the TXT value that it asks for."""
+
+    url: str
+    value: str
+
+
 class OrderProgress(Struct, frozen=True):
-    """An order's status, and the challenge, finalization or certificate URL to request next."""
+    """An order's status, and the challenge, finalization or certificate URL to request next.
+
+    dns_challenges: the challenges of a wildcard's order, in place of `url`.
+    """
 
     status: OrderStatus
     url: str = ""
     retry_after_s: float = 0.0
+    dns_challenges: tuple[DnsChallenge, ...] = ()
 
 
 class RenewalInfo(Struct, frozen=True):
@@ -101,6 +116,16 @@ def plan_next_step(
     service_changed_ns: when a service that uses the certificate was last updated; None if no
     service uses it.
     """
+    step, due_ns = _plan_order_step(certificate, settings, service_changed_ns)
+    stale = list_stale_records(certificate, is_wanted=service_changed_ns is not None)
+    if stale and (step is OrderStep.DELETE or stale[0].retry_ns <= due_ns):
+        return OrderStep.CLEAN_UP, stale[0].retry_ns
+    return step, due_ns
+
+
+def _plan_order_step(
+    certificate: Certificate, settings: AcmeSettings, service_changed_ns: int | None
+) -> tuple[OrderStep, int]:
     issued, order = certificate.issued, certificate.order
     if service_changed_ns is None:
         return OrderStep.DELETE, _compute_deletion_time_ns(certificate)
@@ -132,6 +157,13 @@ def compute_retry_time_ns(
     )
 
 
+def is_published(certificate: Certificate) -> bool:
+    """Return whether an order's TXT values are in place. Withdrawing a wildcard removes them."""
+    order = certificate.order
+    urls = {record.order_url for record in certificate.txt_records}
+    return order is not None and order.is_published and order.url in urls
+
+
 def has_timed_out(order: PendingOrder, now_ns: int) -> bool:
     """Return whether a pending order has timed out."""
     return now_ns > order.placed_ns + _ORDER_TIMEOUT_NS
@@ -145,7 +177,7 @@ def with_chain(certificate: Certificate, chain: bytes, now_ns: int) -> Certifica
         bundle = read_bundle(chain, order.key)
     except UnusablePem as error:
         raise AcmeError(f"the CA's response {error}", is_refusal=True) from None
-    if not bundle.covers(certificate.host):
+    if not all(map(bundle.covers, list_certificate_names(certificate.host))):
         raise AcmeError("the CA issued a certificate for a different name", is_refusal=True)
     issued = IssuedCertificate(
         pem=bundle.pem,

@@ -10,6 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.gateway.core.acme_settings import load_acme_settings
+from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.certificate_secrets import (
     describe_validity_error,
     format_time,
@@ -17,25 +18,32 @@ from manager.gateway.core.certificate_secrets import (
 )
 from manager.gateway.core.certificates import (
     ServedCertificate,
+    find_ordered_name,
     get_acme_service_update_ns,
+    get_issued,
+    list_https_hosts,
     select_certificate,
     uses_acme,
 )
+from manager.gateway.core.dns_zones import get_challenge_name
 from manager.gateway.core.listeners import iter_default_host_problems
 from manager.gateway.core.offline_nodes import iter_offline_node_problems
 from manager.gateway.core.older_nodes import iter_older_node_problems
 from manager.gateway.core.options import iter_option_problems
 from manager.gateway.core.orders import compute_retry_time_ns
+from manager.gateway.core.txt_records import iter_removal_problems
+from manager.gateway.core.wildcards import is_wildcard, list_visible_wildcards, load_wildcards
 from manager.state.core.query import View
 from manager.state.objects.certificate import certificate_id
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.certificate import list_host_names, parse_certificate_label
+from skep.api.labels.certificate import parse_certificate_label
 from skep.api.labels.http import http_settings
 from skep.api.labels.http_options import list_guards
-from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE, HTTP_TARGET_PORT
-from skep.api.types.gateway import GatewayReport, GatewayStatus, RouteStatus
+from skep.api.labels.table.cluster import ACME_DNS
+from skep.api.labels.table.http import ACME, HTTP_TARGET_PORT
+from skep.api.types.gateway import GatewayReport, GatewayStatus, RouteStatus, WildcardStatus
 from skep.process.times import DAY_NS
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"
@@ -59,10 +67,11 @@ def build_gateway_status(
         if not service.is_removed
     ]
     served = get_served_certificates(view)
+    wildcards = list_visible_wildcards(view)
     acme_problems = {
         host: problem
-        for host in _list_https_hosts(view)
-        if (problem := _find_acme_problem(view, host, now_ns))
+        for host in (*wildcards, *(h for h in list_https_hosts(view) if uses_acme(view, h)))
+        if (problem := _find_acme_problem(view, find_ordered_name(view, host), now_ns))
     }
     order_errors = {host: x.message for host, x in acme_problems.items() if x.has_failed}
     routes = [
@@ -75,6 +84,9 @@ def build_gateway_status(
         problems += _iter_secret_problems(view, service, now_ns)
         problems += iter_option_problems(view, service)
     problems += (problem.message for problem in acme_problems.values())
+    problems += iter_removal_problems(view)
+    if ACME_DNS.read(get_swarm_labels(view)) and not load_wildcards(view):
+        problems.append(f"the label {ACME_DNS} names no usable secret: clear it, and set it again")
     problems += iter_default_host_problems(view)
     problems += iter_older_node_problems(view, services)
     problems += iter_offline_node_problems(view, services)
@@ -84,21 +96,27 @@ def build_gateway_status(
     return GatewayStatus(
         Routes=sorted(routes, key=lambda route: (route.Host, route.Path, route.Service)),
         Problems=list(dict.fromkeys(problems)),
+        Wildcards=[_build_wildcard_status(view, name) for name in wildcards],
     )
 
 
 def get_served_certificates(view: View) -> dict[str, ServedCertificate]:
-    """Return the certificates that the nodes present, by host name."""
-    return {
+    """Return the certificates that the nodes present by host name, and those of wildcards."""
+    wildcards = {
+        name: ServedCertificate(ACME, issued)
+        for name in list_visible_wildcards(view)
+        if (issued := get_issued(view, name))
+    }
+    return wildcards | {
         host: served
-        for host in _list_https_hosts(view)
+        for host in list_https_hosts(view)
         if (served := select_certificate(view, host))
     }
 
 
-def _list_https_hosts(view: View) -> list[str]:
-    services = view.services.by(label=HTTP_CERTIFICATE.name)
-    return sorted({host for service in services for host in list_host_names(service.spec.Labels)})
+def _build_wildcard_status(view: View, name: str) -> WildcardStatus:
+    issued = get_issued(view, name)
+    return WildcardStatus(Name=name, ExpiresAt=format_time(issued.not_after_ns) if issued else "")
 
 
 def _iter_route_statuses(
@@ -155,9 +173,10 @@ def _iter_secret_problems(view: View, service: Service, now_ns: int) -> Iterator
 def _find_acme_problem(view: View, host: str, now_ns: int) -> _AcmeProblem | None:
     changed_ns = get_acme_service_update_ns(view, host)
     if changed_ns is None:
-        return None
+        message = f"{host} gets no new certificate: the secret of the label {ACME_DNS} lacks it"
+        return _AcmeProblem(message, has_failed=True) if is_wildcard(host) else None
     try:
-        settings = load_acme_settings(view)
+        settings = load_acme_settings(view, host)
     except InvalidSpec as error:
         return _AcmeProblem(f"no certificate can be ordered: {error.reason}", has_failed=True)
     stored = view.unfiltered.certificates.get(certificate_id(host))
@@ -167,6 +186,8 @@ def _find_acme_problem(view: View, host: str, now_ns: int) -> _AcmeProblem | Non
         retry_ns = compute_retry_time_ns(failure, settings, changed_ns)
         next_attempt = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"
         reason = f"{failure.reason}; the next attempt is {next_attempt}"
+        if failure.is_refusal and (zone := load_wildcards(view).get(host)) and zone.delegated_name:
+            reason += f"; check that {get_challenge_name(host)} is a CNAME to {zone.delegated_name}"
     if issued is None:
         summary = f"{host} has no certificate from the CA yet"
     elif issued.not_after_ns <= now_ns:

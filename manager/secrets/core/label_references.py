@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
+from manager.gateway.core.dns_zones import parse_zones
 from manager.gateway.core.htpasswd import parse_htpasswd
 from manager.outbound.credentials import parse_credentials
 from manager.rollouts.notifications.core.labels import parse_webhook_secret
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import find_secret
@@ -25,6 +27,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.labels.backups import list_repository_names
 from skep.api.labels.registry import LABELS
 from skep.api.labels.table.backups import BACKUP_REPOSITORY
+from skep.api.labels.table.cluster import ACME_DNS
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
 from skep.api.labels.table.notifications import RECEIVERS
 from skep.api.labels.value_types import SECRET_NAME, unquote
@@ -52,6 +55,7 @@ def _parse_repository(data: bytes, _: Labels) -> object:
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
     **{label.name: _parse_credentials for label in LABELS.values() if label.type is SECRET_NAME},
     **{receiver.secret.name: partial(parse_webhook_secret, receiver) for receiver in RECEIVERS},
+    ACME_DNS.name: lambda data, _: parse_zones(data),
     BACKUP_REPOSITORY.name: _parse_repository,
     HTTP_BASIC_AUTH.name: lambda data, _: parse_htpasswd(data),
 }
@@ -113,6 +117,11 @@ def _validate(label: str, secret: Secret, labels: Labels, referrer_suffix: str =
     if not secret.spec.Data:
         raise InvalidSpec(
             f"label {label}{referrer_suffix}: secret {secret.spec.Name} {NO_DATA_REASON}"
+        )
+    if label == ACME_DNS.name and (stack := get_owner(secret)):
+        raise InvalidSpec(
+            f"label {label}{referrer_suffix}: secret {secret.spec.Name} belongs to the stack "
+            f"{stack}, whose deployers can read it: create one outside any stack"
         )
     try:
         SECRET_LABELS[label](secret.spec.Data, labels)

@@ -14,6 +14,7 @@ from msgspec import Struct
 from manager.state.core.table_types import Table
 from manager.state.objects.access import AccessSettings
 from manager.state.objects.backup import GoodBackup, VolumeBackup
+from manager.state.objects.certificate import Certificate, PendingOrder
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
@@ -134,6 +135,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "is_stalled": 5,
         "origin": 5,
     },
+    Certificate: {"txt_records": 5},
+    PendingOrder: {"is_published": 5},
     BackupParameters: {"is_live": 5},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},

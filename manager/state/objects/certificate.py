@@ -47,13 +47,17 @@ class IssuedCertificate(Struct, frozen=True, kw_only=True):
         return f"IssuedCertificate(not_after_ns={self.not_after_ns})"
 
 
-class PendingOrder(Struct, frozen=True, kw_only=True):
-    """An ACME order in progress, with the private key (PEM) for the requested certificate."""
+class PendingOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An ACME order in progress, with the private key (PEM) for the requested certificate.
+
+    is_published: the name servers have got a wildcard's TXT values; `placed_ns` is then that time.
+    """
 
     url: str
     directory: str
     key: bytes
     placed_ns: int
+    is_published: bool = False
 
     def __repr__(self) -> str:
         return f"PendingOrder(url={self.url!r})"
@@ -76,10 +80,29 @@ class OrderFailure(Struct, frozen=True, kw_only=True):
     retry_after_ns: int = 0
 
 
+class TxtRecord(Struct, frozen=True, kw_only=True):
+    """The value of a DNS-01 challenge that may be in a zone, and that Skep must remove.
+
+    secret_id: the version of the secret whose credentials added it.
+    failures, error, retry_ns: the failed removals, the last one's reason, and the next one's time.
+    """
+
+    zone: str
+    name: str
+    value: str
+    order_url: str
+    secret_id: str
+    name_servers: tuple[str, ...] = ()
+    failures: int = 0
+    error: str = ""
+    retry_ns: int = 0
+
+
 class Certificate(StoredObject, frozen=True, kw_only=True):
-    """The certificate of one host name, and the state of its issuance or renewal."""
+    """The certificate of a host name or wildcard, and the state of its issuance or renewal."""
 
     host: str = ""
     issued: IssuedCertificate | None = None
     order: PendingOrder | None = None
     failure: OrderFailure | None = None
+    txt_records: tuple[TxtRecord, ...] = ()

@@ -211,6 +211,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.gateway": {
         "RouteStatus": classify("Service Host Path Certificate ExpiresAt RedirectTo Guards", CertificateError=MESSAGE),
+        "WildcardStatus": classify("Name ExpiresAt"),
         "GatewayStatus": classify(Problems=MESSAGE),
     },
     "skep.api.types.hazards": {

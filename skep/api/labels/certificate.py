@@ -54,10 +54,8 @@ def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSettings | 
 
 
 def _check_acme_host(host: str) -> None:
-    is_wildcard = host.startswith("*.")
-    if is_wildcard or host.rpartition(".")[2].isdecimal():
-        kind = "wildcard" if is_wildcard else "IP address"
+    if host.rpartition(".")[2].isdecimal():
         raise HTTP_CERTIFICATE.error(
-            f"{ACME} cannot get a certificate for the {kind} {host}: list host names, or put a "
+            f"{ACME} cannot get a certificate for the IP address {host}: list host names, or put a "
             "certificate into a secret",
         )

@@ -48,6 +48,18 @@ def create_session(tls: ssl.SSLContext) -> requests.Session:
     return session
 
 
+def build_child_environment() -> dict[str, str]:
+    """Return the variables for a process whose library calls `requests`, and takes no session."""
+    direct = read_proxies(os.environ).direct
+    loopback = "localhost", "127.0.0.0/8", "::1"
+    return {
+        "REQUESTS_CA_BUNDLE": ssl.get_default_verify_paths().cafile or "",
+        **os.environ,
+        "no_proxy": "*" if "*" in direct else ",".join((*direct, *loopback)),
+        "NETRC": os.devnull,  # an entry there would replace the library's credentials
+    }
+
+
 def describe_root_cause(error: BaseException) -> str:
     """Describe a connection error by its innermost cause, and say if the proxy failed."""
     import requests  # noqa: PLC0415 - a large library

@@ -18,5 +18,8 @@ ACME_TIMEOUT_S: Final = 15
 LOGIN_TIMEOUT_S: Final = 30
 TUF_TIMEOUT_S: Final = 4
 
+DNS_ZONE_TIMEOUT_S: Final = 120
+"""Total timeout of a change to a DNS zone. Some providers answer only once they have applied it."""
+
 PROBE_TIMEOUT_S: Final = 3
 """Timeout of the DNS lookup and connection that test whether a server is directly reachable."""

@@ -265,8 +265,16 @@ class RouteStatus(Struct, frozen=True, kw_only=True):
     CertificateError: str = ""
 
 
-class GatewayStatus(Struct, frozen=True, kw_only=True):
+class WildcardStatus(Struct, frozen=True, kw_only=True):
+    """A wildcard that is ordered by DNS-01. `ExpiresAt` is "" until it has a certificate."""
+
+    Name: str
+    ExpiresAt: str = ""
+
+
+class GatewayStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The cluster's HTTP routes, and a message for each certificate or gateway problem."""
 
     Routes: list[RouteStatus]
     Problems: list[str]
+    Wildcards: list[WildcardStatus] = []

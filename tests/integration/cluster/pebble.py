@@ -33,13 +33,17 @@ _ENVIRONMENT = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE
 
 @dataclass
 class Pebble:
-    """A Pebble CA. `enter` is the command that enters its network namespace."""
+    """A Pebble CA. `enter` is the command that enters its network namespace.
+
+    name_server: the address and port of a DNS server to ask in place of its own.
+    """
 
     work_dir: Path
     address: str
     ports: Sequence[int]
     enter: Sequence[str] = ()
     challenge_port: int = 80
+    name_server: str = ""
     _processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
 
     @property
@@ -77,7 +81,7 @@ class Pebble:
             *(f"-defaultIPv4={self.address}", "-defaultIPv6="),
             *("-http01=", "-https01=", "-tlsalpn01="),
         )
-        self._spawn("pebble", "-config=config.json", f"-dnsserver={dns}")
+        self._spawn("pebble", "-config=config.json", f"-dnsserver={self.name_server or dns}")
         urls = (self.directory, f"http://{dns_management}/", f"https://{management}/roots/0")
         wait_until(lambda: all(self._curl(url, check=False) for url in urls), "pebble", 60)
         self.root.write_text(self._curl(urls[-1]))
@@ -117,29 +121,29 @@ class Pebble:
 
 
 @contextmanager
-def pebble_on(host: Host) -> Iterator[Pebble]:
+def pebble_on(host: Host, name_server: str = "") -> Iterator[Pebble]:
     """Run the CA in a host's network namespace."""
     enter = ("nsenter", f"--net=/run/netns/{host.network.namespace(host.number)}")
-    with pebble_at(host.address, enter) as pebble:
+    with pebble_at(host.address, enter, name_server) as pebble:
         yield pebble
 
 
 @contextmanager
-def pebble_at(address: str, enter: Sequence[str]) -> Iterator[Pebble]:
+def pebble_at(address: str, enter: Sequence[str], name_server: str = "") -> Iterator[Pebble]:
     """Run the CA at an address of the network namespace that the command `enter` enters."""
-    with _run_pebble(address, (14000, 15000, 8053, 8055), enter, 80) as pebble:
+    with _run_pebble(address, (14000, 15000, 8053, 8055), enter, 80, name_server) as pebble:
         yield pebble
 
 
 @contextmanager
-def pebble_on_loopback(challenge_port: int) -> Iterator[Pebble]:
+def pebble_on_loopback(challenge_port: int, name_server: str = "") -> Iterator[Pebble]:
     """Run the CA on free ports of this machine."""
     # No outgoing connection takes a port of this address before the CA listens on it.
     address = f"127.14.{os.getpid() >> 7 & 255}.{os.getpid() % 128 + 1}"
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.create_server((address, 0))) for _ in range(4)]
         ports = [sock.getsockname()[1] for sock in sockets]
-    with _run_pebble(address, ports, (), challenge_port) as pebble:
+    with _run_pebble(address, ports, (), challenge_port, name_server) as pebble:
         yield pebble
 
 
@@ -152,10 +156,10 @@ def use_pebble(manager: Host, pebble: Pebble) -> None:
 
 @contextmanager
 def _run_pebble(
-    address: str, ports: Sequence[int], enter: Sequence[str], challenge_port: int
+    address: str, ports: Sequence[int], enter: Sequence[str], challenge_port: int, name_server: str
 ) -> Iterator[Pebble]:
     with tempfile.TemporaryDirectory(prefix="pebble-") as work_dir:
-        pebble = Pebble(Path(work_dir), address, ports, enter, challenge_port)
+        pebble = Pebble(Path(work_dir), address, ports, enter, challenge_port, name_server)
         try:
             pebble.start()
             yield pebble

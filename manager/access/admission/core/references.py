@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from manager.access.admission.core.names import check_dns_names, check_volume_name
 from manager.gateway.core.maintenance import find_page_config
+from manager.gateway.core.wildcards import is_zones_secret
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.secrets.core.label_references import (
     SECRET_LABELS,
@@ -20,7 +21,7 @@ from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import find_secret, get_original_name
 from skep.api.access.fields.references import ListedKind, check_reference, get_listed_names
 from skep.api.access.ownership import check_name
-from skep.api.access.rights import Rights
+from skep.api.access.rights import AdminRequired, Rights
 from skep.api.errors import PermissionDenied
 from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http_options import MAINTENANCE_PAGE
@@ -142,6 +143,8 @@ def _check_secret_or_config(
     current = (tx.secrets if kind == "secret" else tx.configs).find(name=name)
     for version in (item, current or item):
         _check_use(rights, stack, kind, name, get_owner(version))
+    if isinstance(item, Secret) and is_zones_secret(tx, item):
+        raise AdminRequired(rights.user, f"the secret {name} with the swarm's DNS credentials")
 
 
 def _check_use(rights: Rights, stack: str, kind: ListedKind, name: str, owner: str) -> None:

@@ -48,7 +48,7 @@ from skep.api.access.operation import Resource
 from skep.api.access.rights import AdminRequired, MissingRight, Requirement
 from skep.api.labels.row import LabelScope
 from skep.api.labels.table.backups import BACKUP_REPOSITORY
-from skep.api.labels.table.cluster import ACME_CA
+from skep.api.labels.table.cluster import ACME_CA, ACME_DNS
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.labels.table.notifications import ALERT_NOTIFY_SECRET, NOTIFY_SECRET
 from skep.api.labels.table.vault import VAULT_CA
@@ -60,6 +60,7 @@ SecretOrConfig = Secret | Config
 
 _SWARM_LABELS: Final = (
     ACME_CA.name,
+    ACME_DNS.name,
     VAULT_CA.name,
     NOTIFY_SECRET.name,
     ALERT_NOTIFY_SECRET.name,

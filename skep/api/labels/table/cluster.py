@@ -6,9 +6,10 @@ from typing import Final
 
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.table.privileges import IDENTITY
-from skep.api.labels.value_types import SECRET_OR_CONFIG, duration, or_off, text
+from skep.api.labels.value_types import SECRET_NAME, SECRET_OR_CONFIG, duration, or_off, text
 
 ACME_SETTINGS: Final = Topic("ACME settings", "reference/gateway.md#https", "skep.acme.")
+WILDCARDS: Final = Topic("wildcard certificates", "reference/wildcard-certificates.md")
 JOIN_TOKENS: Final = Topic("join tokens that expire", "reference/swarm.md#join-tokens-that-expire")
 MACHINES: Final = Topic("machines", "reference/machines.md")
 STANDALONE_MANAGERS: Final = Topic("standalone managers", "reference/swarm.md")
@@ -50,6 +51,16 @@ ACME_CA: Final = Label(
     may_be_empty=True,
     is_sensitive=True,
     help="A secret or config with additional root certificates in PEM, for a private ACME CA.",
+)
+ACME_DNS: Final = Label(
+    name="skep.acme.dns",
+    type=SECRET_NAME,
+    topic=WILDCARDS,
+    since="0.5.0",
+    scopes=(LabelScope.SWARM,),
+    may_be_empty=True,
+    is_sensitive=True,
+    help="The secret with the DNS zones, their credentials, and the wildcards to order.",
 )
 IDENTITY_ISSUER: Final = Label(
     name="skep.identity.issuer",

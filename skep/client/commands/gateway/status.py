@@ -29,6 +29,12 @@ def _show_status(args: argparse.Namespace) -> int:
         print_lines(format_items("json", [status]))
     else:
         print_listing(args, status.Routes, _HEADINGS, _format_row)
+        if not args.format and not args.quiet:
+            print_lines(
+                f"wildcard: {wildcard.Name} expires at {wildcard.ExpiresAt}"
+                for wildcard in status.Wildcards
+                if wildcard.ExpiresAt
+            )
         problems = (colored(f"problem: {problem}", "red") for problem in status.Problems)
         print_lines(problems, sys.stderr if args.format or args.quiet else sys.stdout)
     return ExitCode.FAILED if status.Problems else ExitCode.OK

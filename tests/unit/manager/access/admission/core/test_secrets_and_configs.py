@@ -13,10 +13,12 @@ from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackSpec
+from tests.fakes.dns_zones import format_zone
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,
+    container,
     labels,
     mount,
     refused,
@@ -71,6 +73,23 @@ def test_listed_name_and_name_in_a_swarm_label_are_refused(teams):
         teams.add_secret("alice", "shared")
     with refused("the swarm's use of secret CA"):
         teams.add_secret("alice", "CA", {"Data": make_certificate("vault.test").chain})
+
+
+def test_scope_gets_no_version_of_the_dns_credentials_even_if_it_lists_them(teams):
+    def set_label(tx):
+        (cluster,) = tx.clusters
+        spec = replace(cluster.spec, Labels={"skep.acme.dns": "shared"})
+        tx.clusters.update(replace(cluster, spec=spec))
+
+    teams.add_secret("root", "shared", {"Data": format_zone()})
+    teams.call(teams.env.store.update(set_label))
+    teams.rotate("root", "shared", format_zone(ttl=120))
+
+    first, second = teams.view.secrets
+    for version in (first, second):
+        reference = {"SecretID": version.id, "SecretName": "shared", "File": {"Name": "zones"}}
+        with refused("the swarm's DNS credentials"):
+            teams.create("alice", "shop_web", container(Secrets=[reference]))
 
 
 def test_only_skep_sets_the_version_label(teams):
