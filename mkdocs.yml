@@ -138,6 +138,7 @@ nav:
           - reference/metrics.md
       - Stacks and services:
           - reference/stacks.md
+          - reference/previews.md
           - reference/compose-files.md
           - reference/plan-notes.md
           - reference/daily-verbs.md

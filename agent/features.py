@@ -13,6 +13,7 @@ from agent.images import feature as images
 from agent.inventory import feature as inventory
 from agent.kept_logs import feature as kept_logs
 from agent.overlay import feature as overlay
+from agent.previews import feature as previews
 from agent.secrets import feature as secrets
 from agent.stats import feature as stats
 from agent.tasks import feature as tasks
@@ -36,5 +37,6 @@ FEATURES: Final = (
     inventory.FEATURE,
     tasks.FEATURE,
     tunnel.FEATURE,
+    previews.FEATURE,
     stats.FEATURE,
 )

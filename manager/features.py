@@ -28,6 +28,8 @@ from manager.networks import feature as networks
 from manager.nodes import feature as nodes
 from manager.orchestrator import feature as orchestrator
 from manager.overload import feature as overload
+from manager.previews import feature as previews
+from manager.previews.remover import PreviewsEnv
 from manager.promotion import feature as promotion
 from manager.rollouts import feature as rollouts
 from manager.runs import feature as runs
@@ -52,6 +54,7 @@ class AllFeaturesEnv(
     DispatcherEnv,
     gateway.AcmeEnv,
     monitoring.ChecksEnv,
+    PreviewsEnv,
     secrets.SecretClientsEnv,
     trust.VerifierEnv,
 ):
@@ -88,6 +91,7 @@ FEATURES: Final[Sequence[ManagerFeature[AllFeaturesEnv]]] = (
     autoscale.FEATURE,
     stacks.FEATURE,
     promotion.FEATURE,
+    previews.FEATURE,
     diagnostics.FEATURE,
     gateway_logs.FEATURE,
     networks.FEATURE,

@@ -199,7 +199,7 @@ def _wire(
     async def run_checks() -> tuple[list[Finding], float]:
         return await scan_cluster(env, manager_env, access.recorder.list_problems(), indexes)
 
-    features = _create_features_env(core, issuer, image_verifier, tunnels, run_checks)
+    features = _create_features_env(core, issuer, image_verifier, tunnels, run_checks, access)
     env = _create_app_env(core, features.current, issuer, autolock, image_verifier)
     app = _create_app(core, env, manager_env, tunnels, access)
     app.state.is_node_running = partial(_is_node_running, features.current)
@@ -261,6 +261,7 @@ def _create_features_env(
     image_verifier: RegistryImageVerifier,
     tunnels: Tunnels,
     run_checks: RunChecks,
+    access: ManagerAccess,
 ) -> AllFeaturesEnv:
     return AllFeaturesEnv(
         current=CurrentTerm(),
@@ -284,6 +285,7 @@ def _create_features_env(
         open_stream=tunnels.open,
         history=core.history,
         run_checks=run_checks,
+        record_removal=access.recorder.record_removal,
     )
 
 

@@ -27,7 +27,7 @@ def _create(context: NodeContext) -> Hooks:
     dialer = PeerDialer(lambda: context.node.certificates.credentials, SILENCE_TIMEOUT_S)
     source = CopySource(env, context.get(PeerServer))
     handlers = build_handlers(source, CopyTarget(dialer))
-    context.app.state.step_runner = StepRunner(env, handlers)
+    context.app.state.step_runner = context.add(StepRunner(env, handlers))
 
     async def recover() -> None:
         await recover_hooks(env)

@@ -10,6 +10,7 @@ from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
 from skep.api.labels.table.services import VOLUME_CLAIM
+from skep.api.previews import read_preview_id
 from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
 
 
@@ -33,6 +34,7 @@ def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
             CreatedAt=record.created[:MAX_TEXT_LENGTH],
             Owner=record.stack[:MAX_TEXT_LENGTH],
             CopyOf=record.copy_of[:MAX_TEXT_LENGTH],
+            PreviewID=read_preview_id(record.labels)[:MAX_TEXT_LENGTH],
         )
         for record in sorted(filter(_is_named, store.all()), key=rank)
         if not record.staging_for

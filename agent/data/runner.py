@@ -37,8 +37,12 @@ class StepRunner:
 
     def __init__(self, env: DataEnv, handlers: Mapping[type, StepHandler]) -> None:
         self._env = env
-        self._handlers = handlers
+        self._handlers = {**handlers}
         self._operations: dict[str, _Operation] = {}
+
+    def add_handler(self, step_type: type, handler: StepHandler) -> None:
+        """Take the steps of another feature too."""
+        self._handlers[step_type] = handler
 
     async def run(self, step: VolumeStep, version: int = 0) -> AsyncGenerator[StepEvent, None]:
         """Yield a step's progress, and then its result or its error. Closing this ends the step."""

@@ -70,6 +70,10 @@ class Executor(Protocol):
         """Return whether the node, or one of its plugins, has this volume."""
         ...
 
+    def find_volume_labels(self, name: str) -> Mapping[str, str] | None:
+        """Return the labels of a volume; None if the node has no record of it."""
+        ...
+
     async def label_volume(self, name: str, labels: Mapping[str, str]) -> None:
         """Add labels to an existing volume."""
         ...

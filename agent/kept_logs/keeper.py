@@ -23,6 +23,7 @@ from agent.kept_logs.store import KeptLogStore
 from engine.containers.record import ContainerRecord
 from engine.logs.core.log_options import is_readable
 from engine.settings import LiveSettings
+from skep.api.previews import read_preview_id
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.clock import SETTLE_S, Clock, SteadyTime
 from skep.process.tasks import finish_in_thread, wait_first
@@ -60,6 +61,7 @@ def describe_log(record: ContainerRecord) -> TaskLog | None:
         stack=record.stack if stack == record.stack else "",
         owner=record.stack,
         scope=record.task_scope,
+        preview_id=read_preview_id(labels),
         exit_code=state.exit_code,
         created_ns=record.created_ns,
         started_ns=state.started_ns,
@@ -105,6 +107,16 @@ class TaskLogKeeper:
             await finish_in_thread(self.store.clear)
         except OSError as error:
             log.warning("kept_logs.not_deleted", path=error.filename, error=error.strerror)
+
+    async def delete_preview_logs(self, stack: str, preview_id: str) -> None:
+        """Delete the kept logs of a preview. Errors: OSError."""
+
+        def delete() -> None:
+            for stored in self.store.list_logs():
+                if (stored.task.owner, stored.task.preview_id) == (stack, preview_id):
+                    self.store.delete(stored.task.container_id)
+
+        await finish_in_thread(delete)
 
     def request_trim(self) -> None:
         """Apply the limits soon, because the logs or the settings have changed."""

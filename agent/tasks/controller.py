@@ -27,6 +27,7 @@ from agent.tasks.claimed_volumes import (
     with_staged_image_volumes,
 )
 from agent.tasks.first_starts import mark_first_start
+from agent.tasks.preview_volumes import with_preview_labels
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.task_restart import StopContainer
 from skep.api.anonymous_volumes import is_anonymous_volume_name
@@ -153,6 +154,7 @@ class TaskController:
         container = with_image_volumes(self._env.executor, self._task, container)
         container = with_staged_image_volumes(self._env.executor, self._task, container)
         container = mark_first_start(self._task, container)
+        container = with_preview_labels(self._env.executor, self._task, container)
         await check_claimed_volumes(self._env.executor, self._task, container)
         if self._volumes is not None:
             container = await self._volumes.acquire(self._task, container)

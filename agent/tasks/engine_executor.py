@@ -150,6 +150,11 @@ class EngineExecutor:
         """Return whether the node, or one of its plugins, has this volume."""
         return await has_volume(self._env.volumes, name)
 
+    def find_volume_labels(self, name: str) -> Mapping[str, str] | None:
+        """Return the labels of a volume; None if the node has no record of it."""
+        record = self._env.volumes.store.find(name)
+        return None if record is None else record.labels or {}
+
     async def label_volume(self, name: str, labels: Mapping[str, str]) -> None:
         """Add labels to an existing volume."""
         await add_labels(self._env.volumes, name, labels)

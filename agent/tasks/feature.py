@@ -110,6 +110,7 @@ def _create(context: NodeContext) -> Hooks:
             get_allowed_privileges=lambda: settings.current.allow_service_privileges,
         )
     )
+    context.add(worker)
     context.add(worker.log_publisher)
     health = context.get(HealthMonitor)
     add_health_sources(health, worker, containers.store.writers)

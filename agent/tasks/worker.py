@@ -117,6 +117,7 @@ class TaskWorker:
         self._reporter = Reporter()
         self._task_changed = Notifier()
         self._runners: dict[str, TaskRunner] = {}
+        self._removed_runners: set[TaskRunner] = set()  # until their containers are gone
         self.log_publisher = LogPublisher(env.logs, self._runners.get, self._task_changed)
         self._runner_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
@@ -170,6 +171,11 @@ class TaskWorker:
     def disk_monitor(self) -> DiskFailureMonitor:
         """The monitor that probes the node's disks."""
         return self._disk
+
+    def may_have_task(self, matches: Callable[[AssignedTask], bool]) -> bool:
+        """Return whether a matching task is not removed yet; True while the tasks are unknown."""
+        runners = (*self._runners.values(), *self._removed_runners)
+        return not self._has_assignments or any(matches(runner.task) for runner in runners)
 
     def list_running_tasks(self) -> list[RunningTask]:
         """Return the running tasks that have a container and are not being stopped."""
@@ -408,6 +414,7 @@ class TaskWorker:
     def _start_removal(self, task_id: str) -> None:
         assert self._group is not None
         runner = self._runners.pop(task_id)
+        self._removed_runners.add(runner)
         self._reporter.forget(task_id)
         self._group.create_task(
             self._remove(runner, self._runner_tasks.pop(task_id, None)),
@@ -432,6 +439,7 @@ class TaskWorker:
                 )
                 await self._env.clock.sleep(_REMOVE_BACKOFF.delay_s(failures, self._env.random()))
             else:
+                self._removed_runners.discard(runner)
                 return
 
     async def _on_status(self, task: AssignedTask, status: TaskStatus) -> None:

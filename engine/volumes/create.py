@@ -108,3 +108,12 @@ async def add_labels(env: VolumesEnv, name: str, labels: Mapping[str, str]) -> N
         if merged != record.labels:
             await env.store.put(replace(record, labels=merged))
             await save_note(env, env.store.get(name))
+
+
+async def remove_label(env: VolumesEnv, name: str, key: str) -> None:
+    """Remove a label of a volume, if it has it. Errors: NoSuchVolume."""
+    async with env.store.lock(name):
+        record = env.store.get(name)
+        labels = {other: value for other, value in (record.labels or {}).items() if other != key}
+        await env.store.put(replace(record, labels=labels or None))
+        await save_note(env, env.store.get(name))

@@ -26,7 +26,10 @@ async def store_report(store: Store, node_id: str, report: InventoryReport) -> I
         report = build_report(report.Volumes, reply.MaxVolumes)
     for volume in report.Volumes or ():
         texts = (volume.Name, volume.Driver, volume.Storage, volume.CreatedAt, volume.Owner)
-        if max(map(len, (*texts, volume.CopyOf, volume.Writer))) > MAX_TEXT_LENGTH:
+        if (
+            max(map(len, (*texts, volume.CopyOf, volume.Writer, volume.PreviewID)))
+            > MAX_TEXT_LENGTH
+        ):
             raise InvalidArgument(
                 f"a field of a reported volume is longer than {MAX_TEXT_LENGTH} characters"
             )

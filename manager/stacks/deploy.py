@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.references import check_new_secrets_and_configs
 from manager.access.core.view import hide_service_names
+from manager.previews.core.admission import check_not_ending
 from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.env import RolloutsEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
@@ -326,7 +327,8 @@ def commit_changes(
 
 
 def check_idle(tx: View | Transaction, stack: str, *, may_replace: bool = False) -> None:
-    """Check that a deploy may start. Errors: DeployInProgress, JobInProgress."""
+    """Check that a deploy may start. Errors: DeployInProgress, JobInProgress, Conflict."""
+    check_not_ending(tx, stack)
     running = find_in_progress(tx, stack)
     if running is not None and not may_replace:
         baking_names = [

@@ -18,6 +18,7 @@ from manager.ca.issuer import ExternalIssuer, Issuer
 from manager.data.cluster.core.restore import end_operations, give_up_nodes
 from manager.data.repositories.core.records import forget_writer_id
 from manager.networks.operations import add_network, new_ingress_network
+from manager.previews.core.countdown import renew_previews
 from manager.raft.members import MemberAddress
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitConfig, ManagerOptions
@@ -119,6 +120,7 @@ async def _init_cluster(
             add_network(tx, new_ingress_network())
         else:
             end_operations(tx)
+            renew_previews(tx)
             if init_config.IsFromRepository:
                 give_up_nodes(tx)
             remove_former_managers(tx)

@@ -72,6 +72,10 @@ class FakeExecutor:
         """Return whether the volume has an entry in `volume_labels`."""
         return name in self.volume_labels
 
+    def find_volume_labels(self, name: str) -> dict[str, str] | None:
+        """Return the labels of a volume; None if the node has no record of it."""
+        return self.volume_labels.get(name)
+
     async def label_volume(self, name: str, labels: dict[str, str]) -> None:
         """Add labels to a volume."""
         self.volume_labels.setdefault(name, {}).update(labels)

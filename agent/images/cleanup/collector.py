@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from typing import Final, Never
 
@@ -14,6 +14,7 @@ from agent.images.cleanup.inventory import (
     Candidate,
     find_candidate,
     list_candidates,
+    list_images,
 )
 from agent.images.cleanup.remover import ImageRemover, ListNeeds
 from engine.images.env import ImagesEnv
@@ -33,6 +34,7 @@ _CHECK_INTERVAL_S: Final = 10.0
 _AGE_CHECK_INTERVAL_S: Final = 3600.0
 _LOW_SPACE_RETRY_S: Final = 60.0
 _AWAITED_NS: Final = 3600 * SECOND_NS
+_RELEASE_S: Final = 7200.0  # outlasts the protection of an image that a deploy has just built
 _UNNEEDED: Final = frozenset({ImageNeed.NONE})
 _UNNEEDED_OR_SPARE: Final = frozenset({ImageNeed.NONE, ImageNeed.SPARE})
 
@@ -49,6 +51,7 @@ class ImageCollector:
         self._time = SteadyTime(env.clock)
         self._age_checked_s = env.clock.now_s()
         self._low_space_retry: tuple[list[Candidate], float] = [], 0.0
+        self._released_until_s: dict[str, float] = {}
 
     @property
     def is_enabled(self) -> bool:
@@ -74,9 +77,16 @@ class ImageCollector:
             if self.is_enabled:
                 await self._check_space()
                 await self._check_ages()
+                await self._check_released()
             await self._check_awaited()
         finally:
             await self._env.store.usage.flush()
+
+    def release(self, repositories: Collection[str]) -> None:
+        """Remove the present images of these repositories once nothing needs them, at any age."""
+        for image in list_images(self._env) if repositories and self.is_enabled else ():
+            if any(name.Repository in repositories for name in image.Names):
+                self._released_until_s[image.ID] = self._env.clock.now_s() + _RELEASE_S
 
     async def guard_pull(
         self, images: ImagesEnv, reference: str, pull: Callable[[], Awaitable[None]]
@@ -153,6 +163,16 @@ class ImageCollector:
             self._age_checked_s = now_s
             candidates = self._list_unused(self._env, max_unused_ns)
             async for _ in self._remover.remove(candidates, _UNNEEDED, "age"):
+                pass
+
+    async def _check_released(self) -> None:
+        released, now_s = self._released_until_s, self._env.clock.now_s()
+        for image_id, until_s in [*released.items()]:
+            if until_s < now_s or self._env.store.find(image_id) is None:
+                del released[image_id]
+        if released:
+            candidates = [one for one in self._list_images() if one.image.ID in released]
+            async for _ in self._remover.remove(candidates, _UNNEEDED, "preview"):
                 pass
 
     async def _check_awaited(self) -> None:

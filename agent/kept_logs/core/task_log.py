@@ -19,6 +19,7 @@ class TaskLog(Struct, frozen=True, kw_only=True, gc=False):
     stack:        the stack in the service's labels, if the same stack owns the service.
     owner:        the stack that owns the service.
     scope:        the identity of the owner's scope when the container was created, if any.
+    preview_id:   the preview that the task belongs to, if any.
     finished_ns:  0 while the task runs.
     removed_ns:   0 while the log is in its container's directory.
     is_cut:       the oldest lines were dropped for lack of space.
@@ -34,6 +35,7 @@ class TaskLog(Struct, frozen=True, kw_only=True, gc=False):
     stack: str = ""
     owner: str = ""
     scope: str = ""
+    preview_id: str = ""
     exit_code: int = 0
     created_ns: int = 0
     started_ns: int = 0
@@ -44,6 +46,8 @@ class TaskLog(Struct, frozen=True, kw_only=True, gc=False):
 
 def is_selected(log: TaskLog, selector: KeptLogSelector) -> bool:
     """Return whether a log passes a selector's filters, and its user may access the log."""
+    if log.preview_id in selector.ended_previews:
+        return False
     if selector.task and not matches_task_ref(log.task_id, selector.task):
         return False
     if selector.removed_before_ns and not 0 < log.removed_ns < selector.removed_before_ns:

@@ -88,7 +88,7 @@ STORED_TIMES: Final[Mapping[type[Struct], Mapping[str, TimeKind]]] = {
     node.NodeDrain: _list("started_ns ended_ns", deadlines="deadline_ns"),
     node.NodeVolume: _list(fixed="created_at"),
     node.NodeWireGuard: _list("key_created_ns"),
-    preview.Preview: _list("ended_ns", deadlines="expires_ns", fixed="started_ns remaining_ns"),
+    preview.Preview: _list("started_ns ended_ns", deadlines="expires_ns", fixed="remaining_ns"),
     restore.RestorePoint: _list("copies_ns", fixed="backups_ns"),
     restore.StandbySource: _list(fixed="time_ns"),
     rollout.Analysis: _list(fixed="interval_ns"),

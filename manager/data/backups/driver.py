@@ -22,6 +22,7 @@ from manager.state.objects.backup import GoodBackup
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_owners import get_scope_tag
 from manager.state.queries.node_release import has_engine_0_5
+from manager.state.queries.previews import get_preview_id
 from manager.state.queries.volume_ids import find_backup_record
 from manager.state.refs import get_cluster
 from skep.api.types.volume_steps import (
@@ -217,6 +218,7 @@ def _build_step(
         MemberVolume=find_source_volume(run.view(), run.operation, volume),
         Owner=run.operation.owner,
         ScopeID=get_scope_tag(run.view(), run.operation.owner),
+        PreviewID=get_preview_id(run.view(), run.operation.owner),
         ClusterID=get_cluster(run.view().clusters).id,
         WriterID=get_writer_id(run.view()),
         Time=to_api_time(time_ns),

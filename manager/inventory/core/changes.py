@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.state.core.additions import KINDS
+from manager.state.core.additions import FIELDS, KINDS
 from manager.state.core.query import View
 from manager.state.core.tables import NODE_VOLUMES
 from manager.state.core.transaction import Transaction
@@ -59,6 +59,8 @@ def plan_changes(
     writes: list[tuple[str, NodeVolume | None]] = []
     for reported in report.Volumes or ():
         volume = _to_stored(node_id, reported)
+        if volume.preview_id and view.schema < FIELDS[NodeVolume]["preview_id"]:
+            volume = replace(volume, preview_id="")
         old = stored.pop(volume.id, None)
         if old is None or replace(volume, meta=old.meta) != old:
             writes.append((volume.id, volume))
@@ -82,14 +84,18 @@ def forget_node(tx: Transaction, node_id: str) -> None:
 def _write(
     inventory: VolumeInventory, writes: Sequence[tuple[str, NodeVolume | None]], tx: Transaction
 ) -> None:
-    version = tx.nodes.require(inventory.id).description.Engine.EngineVersion
+    node = tx.nodes.require(inventory.id)
+    version = node.description.Engine.EngineVersion
+    # The next preview of a stack must not find the volumes that the node is about to delete.
+    ended_ids = {ended.id for ended in node.ended_previews}
     for volume_id, volume in writes:
         old = tx.node_volumes.get(volume_id)
         if volume is None:
             if old is not None:
                 tx.node_volumes.remove(volume_id)
         elif old is None:
-            tx.node_volumes.create(volume)
+            if volume.preview_id not in ended_ids:
+                tx.node_volumes.create(volume)
         else:
             tx.node_volumes.update(replace(volume, meta=old.meta))
     inventory = replace(inventory, engine_version=version)
@@ -110,4 +116,5 @@ def _to_stored(node_id: str, volume: ReportedVolume) -> NodeVolume:
         owner=volume.Owner,
         copy_of=volume.CopyOf,
         writer=volume.Writer,
+        preview_id=volume.PreviewID,
     )

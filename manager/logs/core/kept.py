@@ -50,7 +50,16 @@ def narrow_selector(
         # Outside a stack, the ids only admit the logs from before their stack had a scope.
         if stack or covers_stack(permitted.scopes, get_owner(service))
     )
-    return replace(permitted, service_ids=service_ids, stack=stack, services=refs, task=task)
+    ended = (one for node in view.unfiltered.nodes.scan() for one in node.ended_previews)
+    ended_ids = frozenset(one.id for one in ended if stack in ("", one.stack))
+    return replace(
+        permitted,
+        service_ids=service_ids,
+        stack=stack,
+        services=refs,
+        task=task,
+        ended_previews=ended_ids,
+    )
 
 
 def list_log_nodes(view: View, node_ids: Collection[str] = ()) -> list[Node]:

@@ -10,14 +10,18 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.orchestrator.core.view import ServiceView
+from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import Meta
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.previews import get_preview_id
 from skep.api.labels.tasks import WIRE_VERSION_LABEL
 from skep.api.labels.traefik import get_direct_task_port
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL, is_node_local
+from skep.api.previews import PREVIEW_LABEL
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from skep.process.times import to_api_time
 from skep.vault.core.sources import is_leased
@@ -27,6 +31,7 @@ NO_ENDPOINT = EndpointSpec()
 # The minimum wire versions of features that older nodes cannot use.
 _LEASED_SECRET_VERSION: Final = 2
 _NODE_LOCAL_NETWORK_VERSION: Final = 2
+_PREVIEW_VERSION: Final = 4
 
 
 def new_task(
@@ -68,7 +73,21 @@ def with_wire_version(tx: Transaction, task: Task) -> Task:
     """Return the task labelled with the minimum wire version that its secrets and networks need.
 
     Another label lists the drivers of its node-local networks. The scheduler reads both labels.
+    A preview's task also gets the preview's id.
     """
+    return with_preview_id(tx, _with_dependency_labels(tx, task))
+
+
+def with_preview_id(state: View | Transaction, task: Task) -> Task:
+    """Return a task with the id of its preview, if any, for a node that labels its volumes."""
+    stack = task.service_labels.get(NAMESPACE_LABEL)
+    if not (preview_id := stack and get_preview_id(state, stack)):
+        return task
+    labels = {PREVIEW_LABEL: preview_id, WIRE_VERSION_LABEL: str(_PREVIEW_VERSION)}
+    return replace(task, service_labels=task.service_labels | labels)
+
+
+def _with_dependency_labels(tx: Transaction, task: Task) -> Task:
     container = task.spec.ContainerSpec
     if container is None or not (container.Secrets or task.spec.Networks):
         return task

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
+from manager.reporting.finding import join_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.queries.previews import find_preview
+from manager.state.queries.previews import find_preview, list_uncleaned_nodes
 from manager.state.queries.stacks import find_latest, list_services
 from manager.upgrades.core.features import ENVIRONMENTS, FeatureUnavailable
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.environments import StackEnvironment
 from skep.process.times import DAY_NS, SECOND_NS
 
-_MAX_NAME_LENGTH: Final = 255
+_MAX_NAME_LENGTH: Final = 1024
 _MAX_TTL_DAYS: Final = 365
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
 def check_environment(tx: Transaction, stack: str, wanted: StackEnvironment | None) -> None:
@@ -29,6 +32,12 @@ def check_environment(tx: Transaction, stack: str, wanted: StackEnvironment | No
     check_not_ending(tx, stack)
     if conflict := _explain_conflict(tx, stack, wanted):
         raise Conflict(f"stack {stack} {conflict}")
+    is_new = find_latest(tx, stack) is None
+    if is_new and not (wanted and wanted.is_preview) and (nodes := list_uncleaned_nodes(tx, stack)):
+        raise Conflict(
+            f"stack {stack} was a preview, whose data may still be on "
+            f"{join_names([node.display_name for node in nodes])}: start or remove that node first"
+        )
 
 
 def check_not_ending(state: View | Transaction, stack: str) -> None:
@@ -42,7 +51,7 @@ def check_not_ending(state: View | Transaction, stack: str) -> None:
 
 def _validate(environment: StackEnvironment) -> None:
     name = environment.Name
-    if not (name.strip() and name.isprintable() and len(name) <= _MAX_NAME_LENGTH):
+    if not (name.strip() and not _CONTROL.search(name) and len(name) <= _MAX_NAME_LENGTH):
         raise InvalidArgument(
             f"invalid name of an environment: use 1 to {_MAX_NAME_LENGTH} printable characters"
         )

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from manager.state.core.leader_time import TOLERANCE_NS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.preview import Preview
+from manager.state.queries.previews import list_previews
 from manager.state.queries.stacks import find_latest
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -28,6 +29,12 @@ def renew_preview(tx: Transaction, stack: str) -> None:
         preview = replace(latest.preview, renewals=latest.preview.renewals + 1)
         preview = with_remaining(preview, latest.environment.TTL, tx.now_ns)
         tx.stack_revisions.update(replace(latest, preview=preview))
+
+
+def renew_previews(tx: Transaction) -> None:
+    """Renew all previews in a restored cluster, whose backup may lack their last deploys."""
+    for stack in list_previews(tx):
+        renew_preview(tx, stack)
 
 
 def with_remaining(preview: Preview, remaining_ns: int, now_ns: int) -> Preview:

@@ -85,6 +85,19 @@ class WireGuardFilter(Filter):
         )
 
 
+class PreviewFilter(Filter):
+    """The node has deleted the data of the earlier previews of the task's stack."""
+
+    is_static = True
+    reason = "an earlier preview of this name still has data on {nodes}"
+
+    def __init__(self, requirements: Requirements) -> None:
+        stack = requirements.preview_stack
+        super().__init__(
+            lambda info: not info.node.has_ended_preview(stack), is_enabled=bool(stack)
+        )
+
+
 class ResourceFilter(Filter):
     """The node has enough free CPUs, memory and generic resources."""
 

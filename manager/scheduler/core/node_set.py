@@ -151,5 +151,6 @@ def _is_same_for_scheduling(before: Node, after: Node) -> bool:
         and before.spec == after.spec
         and before.status == after.status
         and before.role == after.role
+        and before.ended_previews == after.ended_previews
         and is_waiting_for_wireguard(before) == is_waiting_for_wireguard(after)
     )

@@ -12,6 +12,7 @@ from manager.scheduler.core.filters import (
     MaxReplicasFilter,
     PlatformFilter,
     PluginFilter,
+    PreviewFilter,
     PrivilegeFilter,
     ReadyFilter,
     ResourceFilter,
@@ -38,6 +39,7 @@ FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
     MaxReplicasFilter,
     VolumesFilter,
     WireGuardFilter,
+    PreviewFilter,
 )
 """The filters in evaluation order. A node's exclusion is attributed to the first that fails."""
 

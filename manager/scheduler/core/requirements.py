@@ -15,10 +15,12 @@ from skep.api.labels.host_access import list_privileges
 from skep.api.labels.publish_address import list_host_mode_subnets
 from skep.api.labels.tasks import get_min_wire_version
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL
+from skep.api.previews import PREVIEW_LABEL
 from skep.api.types.claims import list_claimable_volumes
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import Mount
 from skep.api.types.nodes import Platform
+from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import Placement
 
 HostPort = tuple[str, int]
@@ -45,6 +47,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
     writes_volume: the task writes to a named volume, and so prefers nodes that have the volume.
     scope_constraints: the nodes that the access policy allows for the service's scope.
+    preview_stack: the task's stack, if it is a preview.
     """
 
     service_id: str
@@ -63,6 +66,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     writes_volume: bool = False
     has_overlay_network: bool = False
     scope_constraints: tuple[Constraint, ...] = ()
+    preview_stack: str = ""
 
     @property
     def placement_key(self) -> tuple[object, ...]:
@@ -77,12 +81,13 @@ class Requirements(Struct, frozen=True, kw_only=True):
             self.binds_address,
             self.has_overlay_network,
             self.scope_constraints,
+            self.preview_stack,
         )
 
 
 def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = ()) -> Requirements:
     """Return a task's requirements."""
-    spec = task.spec
+    spec, labels = task.spec, task.service_labels
     placement = spec.Placement or _NO_PLACEMENT
     mounts = list_mounts(spec)
     host_mode_subnets = list_host_mode_subnets(task.service_labels, task.endpoint.Spec.Ports)
@@ -103,6 +108,7 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
         writes_volume=bool(mounts and list_claimable_volumes(mounts)),
         has_overlay_network=has_overlay_address(task),
         scope_constraints=scope_constraints,
+        preview_stack=labels.get(NAMESPACE_LABEL, "") if PREVIEW_LABEL in labels else "",
     )
 
 

@@ -29,6 +29,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.previews.core.progress import to_preview_event
 from manager.reporting.object_events import ObjectEvent
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.state.core.apply import StoreEvent
@@ -89,6 +90,8 @@ def without_next_steps(revision: StackRevision) -> StackRevision:
 def to_stack_event(event: StoreEvent) -> ObjectEvent | None:
     """Return an event for a new state of a revision or of its watch period; else None."""
     revision: StackRevision = event.object
+    if preview_event := to_preview_event(event):
+        return preview_event
     # Emit no event for a revision created in a final state: it only records out-of-band changes.
     is_unchanged = (
         revision.state.is_final if event.old is None else event.old.state is revision.state

@@ -19,7 +19,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
-from manager.state.objects.node import Node, NodeDrain
+from manager.state.objects.node import Node, NodeDrain, NodeVolume
 from manager.state.objects.restore import DumpLoad, Restore, RestoredVolume
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import RemovedValue, Secret
@@ -74,10 +74,12 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "host_networks": 4,
         "is_serving": 4,
         "is_silent": 5,
+        "ended_previews": 5,
         "offline_since_ns": 4,
         "stop_announced_ns": 5,
         "wireguard": 4,
     },
+    NodeVolume: {"preview_id": 5},
     NodeDrain: {"stops_members": 5},
     StackDeployRequest: {
         "Accept": 5,
@@ -139,7 +141,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     PendingOrder: {"is_published": 5},
     BackupParameters: {"is_live": 5},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
-    Snapshot: {"ScopeID": 5, "SetID": 5, "SetVolumes": 5},
+    Snapshot: {"ScopeID": 5, "PreviewID": 5, "SetID": 5, "SetVolumes": 5},
     Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5, "is_takeover": 5, "group": 5},
     DumpLoad: {"runs_init_scripts": 5},
     RestoredVolume: {"node_id": 5, "standby": 5},

@@ -354,6 +354,7 @@ NODE_VOLUMES: Table[NodeVolume] = Table(
     {
         "node": _attribute_index("node_id"),
         "volume": _attribute_index("name"),
+        "origin": TableIndex(lambda copy: ("preview",) if copy.preview_id else (), ("preview_id",)),
         "owner": _attribute_index("owner"),
     },
     group=attrgetter("node_id"),

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from manager.state.objects.interner import Interner
 from manager.state.objects.meta import StoredObject
+from manager.state.objects.preview import EndedPreview
 from manager.state.objects.task import TaskNetwork
 from skep.api.reasons.nodes import NodeReason, parse_node_message
 from skep.api.types.cluster_networks import HostNetworks
@@ -119,6 +120,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     `is_silent` is set while it is not down yet, but neither the leader nor its peers reach it.
     `offline_since_ns` is when the node last ceased to be ready; 0 if it is ready, or if unknown.
     `stop_announced_ns` is when it announced a restart or a shutdown; 0 once it is back.
+    `ended_previews` were removed while it was down, and it has yet to delete their data.
     `wireguard` is None while WireGuard is off, and for a manager without an engine.
     """
 
@@ -138,6 +140,11 @@ class Node(StoredObject, frozen=True, kw_only=True):
     stop_announced_ns: int = 0
     wireguard: NodeWireGuard | None = None
     is_silent: bool = False
+    ended_previews: tuple[EndedPreview, ...] = ()
+
+    def has_ended_preview(self, stack: str) -> bool:
+        """Return whether the node may still have the data of a stack's removed preview."""
+        return any(ended.stack == stack for ended in self.ended_previews)
 
     @property
     def reasons(self) -> frozenset[NodeReason]:
@@ -160,6 +167,7 @@ class NodeVolume(StoredObject, frozen=True, kw_only=True):
 
     copy_of:  for a copy that a move or a restore has kept, the volume's name.
     writer:   a long-lived container outside the swarm that can write to the volume.
+    preview_id:  the preview that has created the volume.
     """
 
     node_id: str = ""
@@ -170,6 +178,7 @@ class NodeVolume(StoredObject, frozen=True, kw_only=True):
     owner: str = ""
     copy_of: str = ""
     writer: str = ""
+    preview_id: str = ""
 
 
 class VolumeInventory(StoredObject, frozen=True, kw_only=True):

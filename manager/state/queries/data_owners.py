@@ -11,6 +11,7 @@ from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID, NO_SCOPE, AccessSettings
+from manager.state.queries.previews import get_preview_id
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.volume_ids import is_same_volume
 from manager.state.refs import get_cluster
@@ -67,8 +68,15 @@ def is_left_behind(state: View | Transaction, snapshot: Snapshot) -> bool:
     return find_snapshot_scope(state, snapshot) != get_scope_id(state, snapshot.Owner)
 
 
+def is_of_earlier_stack(state: View | Transaction, snapshot: Snapshot) -> bool:
+    """Return whether a preview has begun or ended under the name of a snapshot's stack since."""
+    return snapshot.PreviewID != get_preview_id(state, snapshot.Owner)
+
+
 def is_snapshot_of(state: View | Transaction, snapshot: Snapshot, stack: str) -> bool:
     """Return whether a snapshot is of `stack`'s volume, and not a namesake's or a former team's."""
+    if snapshot.Owner == stack and is_of_earlier_stack(state, snapshot):
+        return False
     scope_id = get_scope_id(state, stack)
     if scope_id == NO_SCOPE and snapshot.Owner == stack:  # no team can reach this volume
         return True

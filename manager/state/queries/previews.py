@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
 from manager.state.objects.preview import Preview
 from manager.state.queries.stacks import find_latest
 from skep.api.types.environments import StackEnvironment
@@ -31,3 +32,8 @@ def list_previews(state: View | Transaction) -> dict[str, Preview]:
     """Return the previews by stack, including those without services."""
     stacks = sorted({revision.stack for revision in state.stack_revisions if revision.preview})
     return {stack: preview for stack in stacks if (preview := find_preview(state, stack))}
+
+
+def list_uncleaned_nodes(state: View | Transaction, stack: str) -> list[Node]:
+    """Return the nodes that may still have the data of a stack's removed previews."""
+    return [node for node in state.unfiltered.nodes.scan() if node.has_ended_preview(stack)]

@@ -16,7 +16,7 @@ from manager.state.queries.compatibility import get_level
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.errors import NotFound
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults
 
 
 def list_services(view: View | Transaction, stack: str) -> list[Service]:
@@ -51,11 +51,40 @@ def has_stack_default(view: View | Transaction, spec: ServiceSpec, change: Behav
 
 
 def delete_history_if_empty(tx: Transaction, stack: str) -> None:
-    """Delete the revisions of a stack that has no services."""
+    """Delete the revisions of a stack that has no services. A preview keeps one, to expire."""
     revisions = list_revisions(tx, stack)
-    if revisions and not list_services(tx, stack):
-        for revision in revisions:
-            tx.stack_revisions.remove(revision.id)
+    if not revisions or list_services(tx, stack):
+        return
+    if revisions[-1].preview is not None:
+        clear_history(tx, stack, "the stack's services were removed")
+        return
+    for revision in revisions:
+        tx.stack_revisions.remove(revision.id)
+
+
+def clear_history(tx: Transaction, stack: str, reason: str) -> StackRevision:
+    """Reduce a preview's history to one ended revision that refers to nothing, and return that."""
+    *earlier, latest = list_revisions(tx, stack)
+    for revision in earlier:
+        tx.stack_revisions.remove(revision.id)
+    if latest.state.is_final and latest.state is not DeployState.DEPLOYED:
+        return latest
+    cleared = StackRevision(
+        id=latest.id,
+        meta=latest.meta,
+        stack=stack,
+        number=latest.number,
+        author=latest.author,
+        summary=latest.summary,
+        state=DeployState.SUPERSEDED,
+        reason=reason,
+        progress_ns=tx.now_ns,
+        defaults=latest.defaults,
+        project=latest.project,
+        environment=latest.environment,
+        preview=latest.preview,
+    )
+    return tx.stack_revisions.update(cleared)
 
 
 def list_referring_revisions(view: View | Transaction, ids: Collection[str]) -> list[str]:

@@ -391,7 +391,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE),
         "StackStatus": classify("Name"),
     },
-    "skep.api.types.environments": {"StackEnvironment": classify("Name"), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
+    "skep.api.types.environments": {"StackEnvironment": classify("Name"), "PreviewRemoval": classify("Objects Nodes", Waiting=MESSAGE), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
     "skep.api.types.readiness": {"PortReport": classify("Address"), "TcpListener": classify("address")},
     "skep.api.types.stats": {
         "BlkioStatEntry": classify("op"),
@@ -470,7 +470,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "VolumeOperationStatus": classify("ID Drains Output Repository Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
     },
     "skep.api.types.node_volumes": {
-        "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf Writer"),
+        "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf Writer PreviewID"),
     },
     "skep.api.types.volume_listing": {
         "ListedCopy": classify("Name Node NodeID KeptAt"),

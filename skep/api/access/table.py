@@ -55,6 +55,7 @@ _IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
 _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of volumes")
 _VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
 _DATA_OWNERS: Final = MinRelease("0.5.0", "removals of volumes and changes of snapshots")
+_PREVIEWS: Final = MinRelease("0.5.0", "removals of previews")
 _REVOCATIONS: Final = MinRelease("0.5.0", "revocations of secrets")
 _SEALING: Final = MinRelease("0.5.0", "sealed secrets")
 _SINGLE_VARIABLES: Final = MinRelease("0.5.0", "rotations of one variable")
@@ -236,6 +237,8 @@ SKEP_OPERATIONS: Final = (
     Operation("StackImagePromote", "POST /stacks/{name}/images/promote", "update", "stack", LEADER, level=TARGET, since=_PROMOTIONS),
     Operation("StackBuild", "POST /skep/build", "create", "build", ANY_NODE, HIJACK, level=FILTERED),
     Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, level=TARGET, since=_STACKS),
+    Operation("PreviewDelete", "DELETE /stacks/{name}/preview", "delete", "stack", LEADER, level=TARGET, since=_PREVIEWS),
+    Operation("PreviewRemoval", "GET /stacks/{name}/removal", "inspect", "stack", MANAGER, level=TARGET),
     Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, level=TARGET, since=_ROLLBACK_PLANS),
     Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER, level=TARGET, since=_STACKS),
 

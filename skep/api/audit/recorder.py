@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,6 +38,7 @@ from skep.api.audit.core.record import (
     Outcome,
     build_loss_record,
     build_record,
+    build_removal_record,
     changes_settings,
     classify_outcome,
     find_created_reference,
@@ -52,6 +53,7 @@ from skep.api.audit.search import parse_query, search_files
 from skep.api.audit.writer import RecordWriter
 from skep.api.errors import SkepError, Unauthenticated, Unavailable
 from skep.api.http.query import Arguments
+from skep.api.ids import new_object_id
 from skep.api.types.access import AccessPolicy, AccessScope
 from skep.api.types.audit import MAX_RECORDS, AuditPage, AuditRecord
 
@@ -75,6 +77,7 @@ SEARCH_PARAMETERS: Final[dict[str, tuple[Any, str]]] = {
 """The parameters of a search, for the OpenAPI document."""
 
 DescribeObject = Callable[[str, OwnedObject, AccessScope | None], ObjectState | None]
+RecordRemoval = Callable[[str, str, Mapping[str, str]], Awaitable[None]]
 
 _POLICY_PATH: Final = "/cluster/access"
 
@@ -168,6 +171,16 @@ class AuditRecorder:
                 self._add_change(request.operation, audit)
             self._add_container_name(request.operation, audit)
             await self._write(request, audit, outcome)
+
+    async def record_removal(self, operation: str, stack: str, details: Mapping[str, str]) -> None:
+        """Record a step that the managers have taken by themselves to remove a stack."""
+        if self._env.source.get_policy() is not None:
+            record = build_removal_record(
+                new_object_id(), operation, stack, details, time.time_ns()
+            )
+            scope_id = scope.identity if (scope := self._find_scope(stack)) else ""
+            self._requests.add(replace(record, Node=self._node, ScopeID=scope_id))
+            await self._requests.flush()
 
     async def search(self, arguments: Arguments, *other_processes: str) -> AuditPage:
         """Search the logs of this process and of other local processes. Errors: InvalidArgument."""

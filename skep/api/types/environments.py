@@ -30,3 +30,16 @@ class EnvironmentStatus(Struct, frozen=True, kw_only=True):
     Name: str
     Addresses: list[str] = field(default_factory=list)
     ExpiresAt: str = ""
+
+
+class PreviewRemoval(Struct, frozen=True, kw_only=True):
+    """The progress of a preview's removal, and what is left under its stack's name.
+
+    Waiting:  what the removal waits for; "" if none is in progress.
+    Objects:  the stack's volumes, networks, secrets and configs, such as `volume shop-pr-12_data`.
+    Nodes:    the nodes that have yet to delete their data, because they were down.
+    """
+
+    Waiting: str = ""
+    Objects: list[str] = field(default_factory=list)
+    Nodes: list[str] = field(default_factory=list)

@@ -32,6 +32,7 @@ class KeptLogSelector(Struct, frozen=True, kw_only=True, omit_defaults=True):
     scopes:             the stacks that the user may read, each with the name of its current scope,
                         or with its identity if the stack has changed scopes.
     is_unrestricted:    the user may read all stacks, so `scopes` is ignored.
+    ended_previews:     the ids of removed previews, whose logs a node may have yet to delete.
     """
 
     service_ids: frozenset[str] = frozenset()
@@ -42,6 +43,7 @@ class KeptLogSelector(Struct, frozen=True, kw_only=True, omit_defaults=True):
     removed_before_ns: int = 0
     scopes: dict[str, str] = field(default_factory=dict)
     is_unrestricted: bool = False
+    ended_previews: frozenset[str] = frozenset()
 
 
 def matches_task_ref(task_id: str, ref: str) -> bool:

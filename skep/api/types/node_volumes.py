@@ -37,6 +37,7 @@ class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
              the time at which it was set aside.
     Writer:  a long-lived container outside the swarm that can write to the volume. Only reports to
              the managers have it.
+    PreviewID:  the preview that has created the volume.
     """
 
     Name: str
@@ -46,6 +47,7 @@ class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Owner: str = ""
     CopyOf: str = ""
     Writer: str = ""
+    PreviewID: str = ""
 
 
 class InventoryReport(Struct, frozen=True, kw_only=True):

@@ -6,9 +6,9 @@ interruption. Not in Docker's API, and not for clients.
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, cast
+from typing import Annotated, Final, TypeAlias, cast
 
-from msgspec import Raw, Struct, field
+from msgspec import Meta, Raw, Struct, field
 
 from skep.api.types.cluster_backups import BackupImage, SnapshotOrigin
 
@@ -318,6 +318,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     """A complete backup of a volume. `Time` is by the leader's clock, in RFC 3339.
 
     ScopeID:     the identity of the scope that `Owner` was in; "" if that was not recorded.
+    PreviewID:   the id of the preview that `Owner` was; "" for a permanent stack.
     WriterID:    tells a restored cluster from its original, which has the same `ClusterID`.
     IsDump:      it holds the output of a dump command, not the volume's files.
     FileCount:   the number of regular files.
@@ -332,6 +333,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     Volume: str
     Owner: str = ""
     ScopeID: str = ""
+    PreviewID: str = ""
     ClusterID: str = ""
     WriterID: str = ""
     IsDump: bool = False
@@ -365,6 +367,7 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     ClusterID: str
     Time: str
     ScopeID: str = ""
+    PreviewID: str = ""
     WriterID: str = ""
     ContainerID: str = ""
     Dump: str = ""
@@ -542,8 +545,25 @@ class ForgetClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):
     IDs: list[str]
 
 
+# Previews
+
+
+class DeletePreviewData(Struct, frozen=True, kw_only=True, tag=True):
+    """Delete what a removed preview has created. Result: its volumes that `Deletes` lacks.
+
+    Deletes:       by a volume's name, whether to delete it; False if another stack uses it.
+    Repositories:  those of the images that its deploys have built.
+    """
+
+    PreviewID: Annotated[str, Meta(min_length=1)]
+    Stack: str
+    Deletes: dict[str, bool] = field(default_factory=dict)
+    Repositories: list[str] = field(default_factory=list)
+
+
 VolumeStep: TypeAlias = (
     FlushTask
+    | DeletePreviewData
     | RunSwitchover
     | OfferVolumes
     | CopyVolumes

@@ -13,7 +13,13 @@ from functools import partial
 from typing import NamedTuple
 
 from tests.sim.cluster.faults import FAULTS
-from tests.sim.cluster.schedule import DURATION_S, Schedule, run_data_episode, run_group_episode
+from tests.sim.cluster.schedule import (
+    DURATION_S,
+    Schedule,
+    run_data_episode,
+    run_group_episode,
+    run_preview_episode,
+)
 from tests.sim.cluster.status import LATE_EVENT
 from tests.sim.cluster.world import World
 
@@ -30,6 +36,8 @@ class Outcome(NamedTuple):
 async def _run_scenario(options: argparse.Namespace, world: World) -> None:
     if options.data:
         await run_data_episode(world, options.fault)
+    elif options.previews:
+        await run_preview_episode(world, options.fault)
     elif options.groups:
         await run_group_episode(world, options.fault)
     else:
@@ -64,6 +72,7 @@ def _parse_options() -> argparse.Namespace:
     add("--fault", action="append", default=[], choices=FAULTS, help="overlap only these faults")
     add("--data", action="store_true", help="run only backups, restores and second writers")
     add("--groups", action="store_true", help="run only the planned stops of a replication group")
+    add("--previews", action="store_true", help="run only the expiry of previews")
     add("--trace", action="store_true", help="print all steps")
     add("--keep-going", action="store_true", help="do not stop at the first failure")
     return parser.parse_args()

@@ -11,8 +11,11 @@ import msgspec
 
 from agent.data.commands import CommandFailed
 from agent.data.runner import StepRunner
+from engine.volumes.record import VolumeRecord
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import Multiplexer, TunnelStream
+from skep.api.errors import Conflict
+from skep.api.previews import PREVIEW_LABEL, read_preview_id
 from skep.api.types.volume_steps import STEP_PATH, RunSwitchover, StepDone, VolumeStep
 from skep.process.tasks import cancel, wait_first
 from skep.transport.channel import Channel, Stub
@@ -45,7 +48,7 @@ class DataNode:
         self.steps = Steps(self, machine.storage)
         self._machine = machine
         handlers = self.steps.list_handlers() | {RunSwitchover: self._switch_over}
-        self._runner = StepRunner(None, {k: partial(self._take, h) for k, h in handlers.items()})
+        self.runner = StepRunner(None, {k: partial(self._take, h) for k, h in handlers.items()})
 
     @property
     def is_cut_off(self) -> bool:
@@ -75,7 +78,7 @@ class DataNode:
                 step = msgspec.json.decode(request.body, type=VolumeStep)
                 version = int(request.query.partition(b"=")[2])
                 stream.write_head(ResponseHead(status=200))
-                async with aclosing(self._runner.run(step, version)) as events:
+                async with aclosing(self.runner.run(step, version)) as events:
                     async for event in events:
                         await stream.write(msgspec.json.encode(event) + b"\n")
                 stream.write_eof()
@@ -97,3 +100,39 @@ class DataNode:
             return await handler(*arguments)
         finally:
             self._machine.engine.volumes_changed.notify()
+
+
+class PreviewData:
+    """Implements `NodeData`."""
+
+    def __init__(self, machine: Machine) -> None:
+        self._engine, self._disk = machine.engine, machine.disk
+
+    async def remove_containers(self, _stack: str, preview_id: str) -> None:
+        for name, container in [*self._engine.containers.items()]:
+            if read_preview_id(container.spec.request.Labels) == preview_id:
+                await self._engine.remove(name)
+
+    def list_volumes(self) -> list[VolumeRecord]:
+        return [
+            VolumeRecord(name=name, created="", owner=files.owner, labels=files.labels)
+            for name, files in self._engine.volumes.items()
+        ]
+
+    def is_mounted(self, name: str) -> bool:
+        return any(name in container.volumes for container in self._engine.containers.values())
+
+    async def delete_volume(self, volume: VolumeRecord) -> None:
+        await self._disk.write(needs_space=False)
+        if self.is_mounted(volume.name) or volume not in self.list_volumes():
+            raise Conflict(f"{volume.name} is in use, or was replaced")
+        del self._engine.volumes[volume.name]
+        self._engine.volumes_changed.notify()
+
+    async def spare_volume(self, volume: VolumeRecord) -> None:
+        await self._disk.write()
+        volume.labels.pop(PREVIEW_LABEL, None)
+        self._engine.volumes_changed.notify()
+
+    def release_images(self, _repositories) -> None:
+        pass

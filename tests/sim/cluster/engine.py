@@ -15,6 +15,7 @@ from agent.executor.core.task_to_container import LABEL_PREFIX, TaskContainer
 from agent.executor.interface import ExitStatus, RunningContainer
 from engine.containers.task_restart import RestartChannel
 from skep.api.errors import NoSuchContainer, NotFound
+from skep.api.previews import read_preview_id
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import (
@@ -109,7 +110,9 @@ class SimulatedEngine:
 
     def list_volumes(self) -> list[ReportedVolume]:
         return [
-            ReportedVolume(Name=name, Owner=v.owner, CopyOf=v.copy_of)
+            ReportedVolume(
+                Name=name, Owner=v.owner, CopyOf=v.copy_of, PreviewID=read_preview_id(v.labels)
+            )
             for name, v in self.volumes.items()
             if not v.staging_for
         ]
@@ -169,6 +172,9 @@ class SimulatedEngine:
     async def has_volume(self, name: str) -> bool:
         return name in self.volumes
 
+    def find_volume_labels(self, name: str) -> dict[str, str] | None:
+        return self.volumes[name].labels if name in self.volumes else None
+
     async def label_volume(self, name: str, labels) -> None:
         self.volumes[name].labels.update(labels)
 
@@ -178,9 +184,11 @@ class SimulatedEngine:
     async def create(self, container: TaskContainer, *_files) -> str:
         await self._disk.write()
         created = self.containers[container.name] = Container(container)
-        for name in created.volumes:
-            self.volumes.setdefault(name, Files(container.stack))
-            self.volumes_changed.notify()
+        for mount in container.request.HostConfig.Mounts or ():
+            if mount.Source in created.volumes:
+                labels = (mount.VolumeOptions and mount.VolumeOptions.Labels) or {}
+                self.volumes.setdefault(mount.Source, Files(container.stack, labels={**labels}))
+                self.volumes_changed.notify()
         return container.name
 
     async def find_write_conflict(self, container_id: str) -> WriteConflict | None:

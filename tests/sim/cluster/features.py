@@ -26,6 +26,7 @@ from agent.inventory.reporter import VolumeReporter
 from agent.overlay import feature as overlay
 from agent.overlay.journal import OverlayJournal
 from agent.overlay.sync import OverlaySync
+from agent.previews import feature as previews
 from agent.replication.monitor import ReplicationEnv
 from agent.secrets import feature as secrets
 from agent.stats import feature as stats
@@ -39,7 +40,7 @@ from agent.wireguard.sync import WireGuardSync
 from tests.fakes.counters import idle_sampler, idle_traffic_sampler
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_sockets import FakeTaskSockets
-from tests.sim.cluster.data_steps import DataNode
+from tests.sim.cluster.data_steps import DataNode, PreviewData
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.probes import SimulatedProbes
 
@@ -115,7 +116,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
         node=lambda: TemplateNodeInfo(context.node.node_id, machine.name, "linux", "x86_64"),
         networks=context.get(OverlaySync),
     )
-    worker = TaskWorker(env)
+    worker = context.add(TaskWorker(env))
     context.add(worker.log_publisher)
     tasks.add_health_sources(context.get(HealthMonitor), worker, machine.engine.writers)
     return tasks.build_hooks(worker)
@@ -123,12 +124,17 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
 
 def _create_tunnel(context: NodeContext, machine: Machine) -> Hooks:
     node, data_node = context.node, DataNode(machine)
+    context.add(data_node.runner)
 
     async def serve(address: str) -> None:
         address, credentials = node.resolve_manager(address), node.get_credentials()
         await data_node.serve_tunnel(machine.network.open_session_channel(address, credentials))
 
     return tunnel.build_hooks(serve, context.get(LogPublisher))
+
+
+def _create_previews(context: NodeContext, machine: Machine) -> Hooks:
+    return previews.add_step(context, PreviewData(machine))
 
 
 def _create_stats(context: NodeContext, _machine: Machine) -> Hooks:
@@ -155,6 +161,7 @@ _CREATORS = {
         (inventory, _create_inventory),
         (tasks, _create_tasks),
         (tunnel, _create_tunnel),
+        (previews, _create_previews),
         (stats, _create_stats),
     )
 }

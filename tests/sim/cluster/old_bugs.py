@@ -73,6 +73,16 @@ OLD_BUGS = {
     "undone-restore": OldBug(
         "manager/data/restores/driver.py", "record_points(tx, operation)", "pass"
     ),
+    # The next three are broken variants of a preview's expiry, for `--previews`.
+    "expiry-by-date": OldBug(
+        "manager/previews/loop.py", "seen.remaining_ns - elapsed_ns", "seen.expires_ns - tx.now_ns"
+    ),
+    "expiry-by-name": OldBug(
+        "agent/previews/cleanup.py",
+        "(volume.stack, read_preview_id(volume.labels)) != (step.Stack, step.PreviewID)",
+        "not volume.name.startswith(step.Stack)",
+    ),
+    "expiry-of-shared-volume": OldBug("manager/previews/remover.py", "name not in shared", "True"),
 }
 
 

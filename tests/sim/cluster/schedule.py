@@ -18,6 +18,7 @@ from tests.sim.cluster.group_operator import GroupOperator
 from tests.sim.cluster.ledger import Ledger
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
+from tests.sim.cluster.previews import Previews
 from tests.sim.cluster.second_writers import MISTAKES, remove_second_service
 from tests.sim.cluster.shop import DATABASE, MIGRATION, WEB, Shop
 from tests.sim.cluster.stand_in_rules import check_short_cut
@@ -45,6 +46,12 @@ async def run_group_episode(world: World, faults: Sequence[str] = ()) -> None:
     """Run only the episode of `group_operator.py`, on a smaller cluster."""
     cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
     await GroupOperator(cluster, Oracle(cluster)).run_episode(faults or [*FAULTS])
+
+
+async def run_preview_episode(world: World, faults: Sequence[str] = ()) -> None:
+    """Run only the episode of `previews.py`, on a smaller cluster."""
+    cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
+    await Previews(cluster, Oracle(cluster)).run_episode(faults or [*FAULTS])
 
 
 class Schedule:
@@ -91,6 +98,9 @@ class Schedule:
         elif self._cluster.world.seed % 8 == 5:
             self._trace.add("schedule", "planned stops in a replication group")
             await GroupOperator(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
+        elif self._cluster.world.seed % 8 == 1:
+            self._trace.add("schedule", "previews")
+            await Previews(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()

@@ -43,6 +43,22 @@ def test_failure_names_its_rule_its_seed_and_its_last_steps():
     assert "fail loop on" in result.stdout
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(600)  # only some seeds let all clocks jump
+@pytest.mark.parametrize(
+    ("variant", "rule"),
+    [
+        ("expiry-by-date", Rule.PREVIEW_LASTS),
+        ("expiry-by-name", Rule.SHARED_DATA_STAYS),
+        ("expiry-of-shared-volume", Rule.SHARED_DATA_STAYS),
+    ],
+)
+def test_broken_expiry_breaks_a_rule(variant, rule):
+    result = run_seeds("tests.sim.cluster.old_bugs", variant, "--previews", "--seeds", "30")
+
+    assert rule in result.stdout
+
+
 @pytest.mark.parametrize("name", OLD_BUGS)
 def test_old_bug_can_still_be_put_back(name):
     bug = OLD_BUGS[name]

@@ -84,7 +84,12 @@ class Steps:
             if step.IsFinal:
                 self._check_not_mounted(name)
         self._offers[step.OperationID] = step.PeerNodeID
-        volumes = [steps.VolumeDefinition(Name=name) for name in step.Volumes]
+        volumes = [
+            steps.VolumeDefinition(
+                Name=name, Owner=self._get(name).owner, Labels=self._get(name).labels
+            )
+            for name in step.Volumes
+        ]
         ticket = self._agent.node_id.encode()
         return steps.VolumeOffer(Volumes=volumes, Port=1, Fingerprint=b"", Ticket=ticket)
 
@@ -178,7 +183,7 @@ class Steps:
                 self._keep(name, step)
             source.owner, source.sequence = step.Volume.Owner, step.Sequence
             source.copy_of = source.staging_for = ""
-            source.is_outdated = False
+            source.labels, source.is_outdated = {**step.Volume.Labels}, False
             files[name] = files.pop(step.Source)
         return KeptCopy(step.KeptName if step.KeptName in files else "")
 

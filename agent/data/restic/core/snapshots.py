@@ -26,6 +26,7 @@ _CLUSTER: Final = "skep.cluster"
 _WRITER: Final = "skep.writer"
 _OWNER: Final = "skep.owner"
 _SCOPE: Final = "skep.scope"
+_PREVIEW: Final = "skep.preview"
 _CONTENT: Final = "skep.content"
 _BACKUP: Final = "skep.run"
 _RECEIPT: Final = "skep.receipt"
@@ -74,7 +75,7 @@ def build_backup_spec(step: BackUpVolume, token: str) -> SnapshotSpec:
     """Describe the snapshot of a volume's data. Nothing in it depends on the node."""
     content = "warm-up" if step.IsWarmUp else "dump" if step.Dump else "files"
     members = {_SET: step.SetID, _MEMBERS: " ".join(step.SetVolumes)}
-    owners = {_OWNER: step.Owner, _SCOPE: step.ScopeID}
+    owners = {_OWNER: step.Owner, _SCOPE: step.ScopeID, _PREVIEW: step.PreviewID}
     return _build_spec(step, members | owners | {_CONTENT: content, _BACKUP: token})
 
 
@@ -142,6 +143,7 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
         Volume=volume,
         Owner=entry.get_tag(_OWNER),
         ScopeID=entry.get_tag(_SCOPE),
+        PreviewID=entry.get_tag(_PREVIEW),
         ClusterID=entry.get_tag(_CLUSTER),
         WriterID=entry.get_tag(_WRITER),
         IsDump=entry.get_tag(_CONTENT) == "dump",

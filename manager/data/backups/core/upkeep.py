@@ -18,7 +18,7 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.data_owners import is_left_behind
+from manager.state.queries.data_owners import is_left_behind, is_of_earlier_stack
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import Snapshot
@@ -36,7 +36,8 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
     """
     writer_id, groups = get_writer_id(state), defaultdict(list)
     for snapshot in snapshots:
-        if writer_id and snapshot.WriterID == writer_id and not is_left_behind(state, snapshot):
+        is_inherited = is_left_behind(state, snapshot) or is_of_earlier_stack(state, snapshot)
+        if writer_id and snapshot.WriterID == writer_id and not is_inherited:
             groups[snapshot.Volume, snapshot.Owner].append(snapshot)
     sets, expired = map_sets(snapshots), list[str]()
     for volume, settings in list_backup_settings(state).items():

@@ -36,6 +36,7 @@ from manager.state.objects.node import node_volume_id
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name, is_up
+from manager.state.queries.preview_volumes import with_preview_label
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.behavior_changes.v0_5 import RESTORES_GO_FIRST
@@ -57,6 +58,7 @@ def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperat
     for backup in list_overlapping(tx, operation):
         notes = [*backup.notes, "a restore has cancelled this backup"]
         tx.volume_operations.update(replace(backup, is_cancelled=True, notes=notes))
+    operation = _with_preview_labels(tx, operation)
     node_ids = [operation.target_node_id, operation.source_node_id, *operation.target_node_ids]
     cleanups = [Cleanup(node_id=node_id) for node_id in dict.fromkeys(node_ids) if node_id]
     # Nodes refuse a sequence below their last one, so it grows even if the time has stepped back.
@@ -66,6 +68,17 @@ def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperat
     return tx.volume_operations.create(
         replace(operation, sequence=sequence, cleanups=cleanups if node_ids[0] else [])
     )
+
+
+def _with_preview_labels(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    """Label a preview's new volumes now: by the time of the install, its specs may be gone."""
+    if operation.restore is None:
+        return operation
+    volumes = [
+        replace(volume, labels=with_preview_label(tx, volume.owner, volume.name, volume.labels))
+        for volume in operation.restore.volumes
+    ]
+    return replace(operation, restore=replace(operation.restore, volumes=volumes))
 
 
 def find_conflict(state: State, operation: VolumeOperation) -> VolumeOperation | None:

@@ -16,8 +16,10 @@ from manager.state.queries.data_owners import (
     find_snapshot_scope,
     get_scope_id,
     is_left_behind,
+    is_of_earlier_stack,
     is_snapshot_of,
 )
+from manager.state.queries.previews import get_preview_id
 from manager.state.queries.volume_ids import VolumeID, find_backup_record, is_backup_outdated
 from manager.state.refs import get_cluster
 from skep.api.access.operation import Action
@@ -190,9 +192,22 @@ def describe_snapshot(state: State, stored: StoredSnapshot, now_ns: int) -> Snap
 def check_not_inherited(state: State, stored: StoredSnapshot, owner: str) -> None:
     """Refuse to give a former scope's data to its stack's present scope. Errors: Conflict."""
     snapshot, scope_id = stored.snapshot, get_scope_id(state, owner)
+    if (
+        is_of_earlier_stack(state, snapshot)
+        and snapshot.Owner == owner
+        and get_preview_id(state, owner)
+    ):
+        raise Conflict(_explain_earlier_stack(snapshot.Volume, owner))
     is_successor = scope_id != NO_SCOPE and scope_id == get_scope_id(state, snapshot.Owner)
     if is_successor and is_left_behind(state, snapshot):
         raise Conflict(_explain_former_scope(state, snapshot.Volume, snapshot.Owner))
+
+
+def _explain_earlier_stack(volume: str, stack: str) -> str:
+    return (
+        f"the snapshots of {volume} are of an earlier stack named {stack}: a preview inherits no "
+        "data, and leaves none to the next stack of its name"
+    )
 
 
 def _explain_former_scope(state: State, volume: str, stack: str) -> str:
@@ -332,7 +347,9 @@ def _select_scope(
         ]
     else:
         own = [s for s in snapshots if is_snapshot_of(state, s.snapshot, owner)]
-        if not own and any(s.snapshot.Owner == owner for s in snapshots):
+        if not own and (former := [s.snapshot for s in snapshots if s.snapshot.Owner == owner]):
+            if all(is_of_earlier_stack(state, snapshot) for snapshot in former):
+                raise NoSuchSnapshot(_explain_earlier_stack(volume, owner))
             raise NoSuchSnapshot(_explain_former_scope(state, volume, owner))
     if not own:
         place = f"of the stack {owner}" if owner else "outside the stacks"

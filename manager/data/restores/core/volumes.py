@@ -119,7 +119,8 @@ def define_volume(
     load = _find_load(state, volume, stored) if stored.snapshot.IsDump and not is_raw else None
     if state.schema < FIELDS[Snapshot]["SetID"]:  # a newer cluster may have taken it
         stored = replace(
-            stored, snapshot=replace(stored.snapshot, ScopeID="", SetID="", SetVolumes=[])
+            stored,
+            snapshot=replace(stored.snapshot, ScopeID="", PreviewID="", SetID="", SetVolumes=[]),
         )
     return replace(volume, repository=stored.repository, snapshot=stored.snapshot, load=load)
 

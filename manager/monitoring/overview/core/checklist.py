@@ -53,6 +53,7 @@ from manager.orchestrator.claims.core.member_data import list_groups
 from manager.orchestrator.claims.core.split_stacks import check_split_stacks
 from manager.orchestrator.data_loss.core.hazards import check_stranded_data
 from manager.overload.core.lag import check_evictions, check_overload
+from manager.previews.core.progress import check_previews
 from manager.reporting.finding import FindingCheck, FindingSubject
 from manager.state.core.query import View
 from manager.state.queries.scopes import get_access_policy
@@ -119,6 +120,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)
     yield "stacks", partial(check_stacks, view, now_ns)
+    yield "stacks", partial(check_previews, view, now_ns)
     yield "signed images", partial(check_trust, view, observed.registry_mirrors, now_ns)
     yield "local images", partial(check_local_images, view, now_ns)
     yield "volumes", partial(check_stranded_data, view)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.mounts import DataKind
-from manager.orchestrator.core.new_task import new_task
+from manager.orchestrator.core.new_task import new_task, with_preview_id
 from manager.orchestrator.core.view import ServiceView
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
@@ -109,6 +109,7 @@ def _list_demands(state: State, group: Sequence[VolumeConsumer]) -> list[_TaskDe
     for consumer in sorted(group, key=_count_replicas):
         service = Service(id=consumer.name, spec=consumer.spec, owner=consumer.stack)
         task = new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING, slot=1)
+        task = with_preview_id(state, task)
         task = replace(task, endpoint=replace(task.endpoint, Ports=task.endpoint.Spec.Ports))
         requirements = build_requirements(task, list_scope_constraints(find_scope(state, service)))
         demands.append(

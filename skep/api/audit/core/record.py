@@ -185,6 +185,24 @@ def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> Au
     )
 
 
+def build_removal_record(
+    record_id: str, operation: str, stack: str, details: Mapping[str, str], time_ns: int
+) -> AuditRecord:
+    """Return the record of a step in a stack's removal that no request has taken."""
+    return AuditRecord(
+        ID=record_id,
+        Time=format_time(time_ns),
+        Credential=PrincipalKind.SYSTEM.value,
+        Operation=operation,
+        Verb="delete",
+        Kind="stack",
+        Object=stack,
+        Stack=stack,
+        Details=_truncate_details({key: value for key, value in details.items() if value}),
+        Result=AccessResult.SUCCEEDED.value,
+    )
+
+
 def _is_target_change(
     change: ObjectChange, request: AccessRequest, target_object: OwnedObject, name: str
 ) -> bool:

@@ -21,6 +21,11 @@ from skep.client.commands.project.environments import (
     select_environment,
 )
 from skep.client.commands.stacks.files import add_file_flags
+from skep.client.commands.stacks.preview_removal import (
+    is_preview,
+    poll_preview_removal,
+    start_preview_removal,
+)
 from skep.client.connection.api_client import (
     ApiClient,
     ErrorResponse,
@@ -71,16 +76,22 @@ def _run(args: argparse.Namespace) -> int:
     if not all(stack.strip() for stack in args.stacks):
         raise UsageError("the name of a stack is empty")
     api, stacks, removed = connect(args), [*dict.fromkeys(args.stacks)], []
+    previews = []
     for stack in stacks:
         try:
-            _remove_stack(api, stack)
+            if is_preview(api, stack):
+                start_preview_removal(api, stack)
+                previews.append(stack)
+            else:
+                _remove_stack(api, stack)
             removed.append(stack)
         except SkepError as error:
             print_error(f"{args.prog}: {strip_rpc_prefix(error.message)}")
     exit_code = ExitCode.OK
     if removed and not args.detach:
         on_timeout = "the tasks go on stopping: run the command again to wait for them"
-        exit_code = wait(args, partial(_poll, api, removed), on_timeout=on_timeout)
+        others = [stack for stack in removed if stack not in previews]
+        exit_code = wait(args, partial(_poll, api, others, previews), on_timeout=on_timeout)
     return exit_code if removed == stacks else ExitCode.FAILED
 
 
@@ -178,7 +189,14 @@ def _describe_data(
         yield f"The data stays for a later deploy. To discard it, run {' and '.join(commands)}."
 
 
-def _poll(api: ApiClient, stacks: Sequence[str], progress: Progress) -> ExitCode | None:
+def _poll(
+    api: ApiClient, stacks: Sequence[str], previews: list[str], progress: Progress
+) -> ExitCode | None:
+    """Check the removals. A preview leaves `previews` once it is gone."""
+    while previews:
+        if not poll_preview_removal(api, previews[0], progress):
+            return None
+        del previews[0]
     tasks = [t for stack in stacks for t in list_objects(api, "/tasks", Task, _get_filters(stack))]
     tasks = [*filter(has_container, tasks)]
     for stack in stacks:
@@ -197,7 +215,8 @@ def _poll(api: ApiClient, stacks: Sequence[str], progress: Progress) -> ExitCode
 
 RM = Command(
     description="Remove the services, secrets, configs and networks of stacks, with their history, "
-    "and wait until their tasks have stopped. Volumes and claims stay, and are listed.\n\n"
+    "and wait until their tasks have stopped. Volumes and claims stay, and are listed. "
+    "A preview is removed as on its expiry, with the volumes that it created.\n\n"
     "Exit codes: 0: removed, or there was nothing to remove; 1: an object could not be removed; "
     "4: timed out; 5: no response from the daemon.",
     examples=("skep stack rm shop", "skep stack rm --timeout 2m shop blog"),

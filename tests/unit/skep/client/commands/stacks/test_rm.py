@@ -13,8 +13,18 @@ REMOVE_WEB = [WEB, WEB, (200, {}), NONE, NONE]
 """The responses up to the list of networks."""
 
 
-def remove(*responses) -> int:
-    return run_scripted(responses, "stack", "rm", "shop")
+def remove(*responses, settings=NOT_FOUND) -> int:
+    return run_scripted([settings, *responses], "stack", "rm", "shop")
+
+
+def test_preview_is_removed_by_the_managers_and_what_stays_is_named(capsys) -> None:
+    preview = 200, {"Environment": {"Name": "pr-12", "TTL": 1}}
+    waiting, left = {"Waiting": "its tasks"}, {"Objects": ["volume shop_rows"], "Nodes": ["node1"]}
+
+    assert remove((200, waiting), (200, waiting), (200, left), settings=preview) == 0
+    output = capsys.readouterr()
+    assert "Keeping volume shop_rows" in output.out
+    assert "node node1 was down" in output.err
 
 
 def test_missing_stack_is_no_error(capsys) -> None:

@@ -1,0 +1,1 @@
+"""Deletes the containers, volumes, logs and built images of a removed preview."""
