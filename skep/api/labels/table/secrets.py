@@ -167,13 +167,15 @@ VERSION_OF: Final = Label(
 )
 SEALED: Final = Label(
     name="skep.sealed",
-    type=choice(SealedForm),
+    type=replace(
+        choice(SealedForm), hint="file or variables; the key `sealed` outside `x-skep` takes a path"
+    ),
     topic=SEALING,
     since="0.5.0",
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
-    is_internal=True,
-    help="The form of the sealed file from which a deploy has read the secret.",
+    help="`skep stack deploy` sets it to the form of the secret's sealed file. Each changed "
+    "variable then counts as rotated.",
 )
 EXPIRES: Final = Label(
     name="skep.expires",
