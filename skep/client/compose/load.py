@@ -63,6 +63,7 @@ from skep.client.compose.core.support import is_written_for_swarm, report_unsupp
 from skep.client.compose.core.values import Scope, Section, Value
 from skep.client.compose.core.yaml_nodes import Node
 from skep.client.compose.environments.selection import Selection, check_sources, load_declarations
+from skep.client.compose.environments.survey import isolate_environment
 from skep.client.compose.files import STDIN, Files
 from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project
@@ -388,11 +389,20 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         is_pinned=settings.Defaults.includes(COMPOSE_RULES) and bool(settings.Project.Dialect),
     )
     name, _, scope, project, model, profiles = _merge_files(request, report)
+    omitted: set[str] = set()
+    if request.selection is not None:
+        omitted = isolate_environment(
+            request.selection,
+            Namespace(name, model, report),
+            profiles,
+            request.files,
+            is_preview=request.is_preview,
+        )
     attach_env_secrets(model, report)
     ignore_unused_builds(model, request.builds_named_images)
     build_secrets = take_build_secrets(model)
     all_services = model.get("services", {})
-    model, inactive = select_profiles(model, profiles)
+    model, inactive = select_profiles(model, profiles, omitted)
     if report.is_compose:
         project.resolve_environments(model, scope)
     model = report_unsupported(model, report)
@@ -406,7 +416,8 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         {key: all_services[key] for key in sorted(inactive)},
         build_secrets,
         request.files.read_bytes,
-        omits_value_files=settings.Defaults.includes(PRIVATE_BUILD_FILES),
+        omits_value_files=bool(request.selection)
+        or settings.Defaults.includes(PRIVATE_BUILD_FILES),
     )
     if report.has_new_defaults:
         add_files_note(namespace, scope.directory, request.files.text_paths)

@@ -136,6 +136,10 @@ class Project:
             _check_chain(chain, self._files.describe(path), location)
         directory = Path(include.get("project_directory") or Path(paths[0]).parent)
         env_files = include.get("env_file") or find_dotenv(directory)
+        self._report.included_env_files += ((path, location) for path in env_files)
+        if self._report.keeps_unset_variables:
+            self._report.private.value_files.update(env_files)
+            env_files = [path for path in env_files if Path(path).is_file()]
         variables = load_variables(env_files, scope.variables, location, self._files, self._report)
         included = self.load(paths, Scope(directory, variables), location, parents)
         if included.get(LABEL_BLOCK):

@@ -87,7 +87,7 @@ class BindConverter:
         for key, volume in model.get("volumes", {}).items():
             model["volumes"][key] = self._resolve_device_path(key, volume)
         self._writable_paths = {
-            self._get_path(m) for m in iterate_local_binds(model) if self._is_writable(m)
+            self._get_path(m) for m in iterate_local_binds(model) if self.is_writable(m)
         }
         for name, original in sorted(model["services"].items()):
             service = model["services"][name] = original.copy()
@@ -117,7 +117,7 @@ class BindConverter:
     def _get_path(self, mount: Section) -> str:
         return posixpath.relpath(_to_posix(mount["source"]), _to_posix(self.directory))
 
-    def _is_writable(self, mount: Section) -> bool:
+    def is_writable(self, mount: Section) -> bool:
         """Return whether tasks may write to a bind mount of a project path."""
         if "read_only" in mount:
             return not mount["read_only"]

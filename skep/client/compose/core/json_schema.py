@@ -14,6 +14,7 @@ from skep.api.labels.row import PREFIX, Label, LabelScope
 from skep.api.labels.value_types import OFF_WORDS, ON_WORDS
 from skep.client.compose.core.label_blocks import LABEL_PATHS, list_block_keys
 from skep.client.compose.core.readers import LABEL_BLOCK
+from skep.client.compose.core.schema import ENVIRONMENTS_KEY
 from skep.client.label_help import describe_label
 
 Schema: TypeAlias = dict[str, Any]
@@ -28,6 +29,15 @@ _PATTERNS: Final = {
     "integer": [r"[0-9]+(/[Tt][Cc][Pp])?"],
     "duration": [r"([0-9.]+\s*[A-Za-z]+\s*)+"],
 }
+_ENVIRONMENT_KEYS: Final[dict[str, tuple[list[str], str]]] = {
+    "stack": ([], "The stack's name; for a pattern, with a final *. Default: NAME-${SKEP_ENV}."),
+    "context": ([], "The Docker context of the cluster."),
+    "overlay": (["array"], "The compose files that are merged into the shared ones."),
+    "env-file": (["array"], "The files of variables, in place of .env."),
+    "variables": (["array", "object"], "Variables that override the shell's and the env files'."),
+    "ttl": ([], "Makes it a preview, which is removed this long after its last deploy."),
+    "data-from": ([], "The environment or stack whose data fills the new volumes."),
+}
 
 
 def build_json_schema() -> Schema:
@@ -36,9 +46,27 @@ def build_json_schema() -> Schema:
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Skep's labels in a compose file",
         "properties": {
-            kind: {"additionalProperties": _build_object_schema(kind)} for kind in LABEL_PATHS
+            **{kind: {"additionalProperties": _build_object_schema(kind)} for kind in LABEL_PATHS},
+            LABEL_BLOCK: {"properties": {ENVIRONMENTS_KEY: _build_environments_schema()}},
         },
         "definitions": {name: _build_value_schema(label) for name, label in LABELS.items()},
+    }
+
+
+def _build_environments_schema() -> Schema:
+    keys = {
+        key: {"type": [*_SCALARS, *types], "description": text}
+        for key, (types, text) in _ENVIRONMENT_KEYS.items()
+    }
+    return {
+        "description": "The environments that --env selects, by name or by a pattern such as pr-*.",
+        "type": "object",
+        "additionalProperties": {
+            "type": ["object", "null"],
+            "properties": keys,
+            "patternProperties": {"^x-": True},
+            "additionalProperties": False,
+        },
     }
 
 

@@ -76,7 +76,12 @@ class LocalTree:
 
 def is_secret(path: str, file: LocalFile) -> bool:
     """Return whether a file may hold a credential. `path` is relative to the project."""
-    return file.is_private or b"PRIVATE KEY" in file.data or bool(_SECRET_PATH.search(path.lower()))
+    return file.is_private or looks_like_secret(path, file.data)
+
+
+def looks_like_secret(path: str, data: bytes) -> bool:
+    """Return whether a file's name or content, unlike its mode, suggests a credential."""
+    return b"PRIVATE KEY" in data or bool(_SECRET_PATH.search(path.lower()))
 
 
 def looks_like_config(path: str, target: str, tree: LocalTree) -> bool:

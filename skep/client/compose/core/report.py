@@ -66,6 +66,7 @@ class Report:
     is_pinned:         the stack has a stored dialect, which a Compose-only key cannot change.
     keeps_unset_variables:  an unset variable that is required stays `${NAME}`, and is no error.
     unset_variables:   the variables that each value uses although they are not set.
+    included_env_files:  the files of variables that each `include` reads, with its location.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class Report:
         self.has_new_defaults = has_new_defaults
         self.keeps_unset_variables = False
         self.unset_variables: dict[Location, set[str]] = {}
+        self.included_env_files: list[tuple[str, Location]] = []
         self.hazards: list[Hazard] = []
         self.notes: list[PlanNote] = []
         self.private = PrivateValues()

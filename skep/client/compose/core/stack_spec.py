@@ -24,13 +24,16 @@ from skep.client.compose.core.values import Dictionary, Section
 _SOURCES: Final = ("file", "environment", "content", "driver", "command", "sealed")
 
 
-def select_profiles(model: Section, profiles: Collection[str]) -> tuple[Section, set[str]]:
-    """Remove inactive services, and the secrets and configs that only they use.
+def select_profiles(
+    model: Section, profiles: Collection[str], omitted: Collection[str] = ()
+) -> tuple[Section, set[str]]:
+    """Remove inactive and omitted services, and the secrets and configs that only they use.
 
     Returns the remaining model, and the names of the removed services.
     """
     services = model.get("services", {})
     inactive = {name for name, service in services.items() if not is_active(service, profiles)}
+    inactive.update(omitted)
     selected = model.copy()
     selected["services"] = _without(model, "services", inactive)
     for kind in ("secrets", "configs"):

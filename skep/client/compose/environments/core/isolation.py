@@ -1,0 +1,85 @@
+"""Refuse an environment that would use another's resource without saying so in its own overlay."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import PurePath
+from typing import Final
+
+from skep.api.labels.table.services import SHARED_FOLDERS, VOLUME_USE
+from skep.client.compose.core.report import Location
+from skep.client.compose.environments.core.declarations import may_be_on_different_clusters
+from skep.client.compose.environments.core.resources import Resource, ResourceKind
+from skep.client.core.environments import Environment
+
+_REMEDIES: Final = {
+    ResourceKind.PORT: "write `ports: !reset []`, or `!override` with another port",
+    ResourceKind.NAME: "give it another name, as with ${SKEP_ENV}",
+    ResourceKind.VOLUME: "give it another, as with ${SKEP_ENV}, or share it with `external: true` "
+    f"or {VOLUME_USE}=shared",
+    ResourceKind.FOLDER: "mount a volume, or a path with ${SKEP_ENV}, or share it with `:ro` or "
+    f"{SHARED_FOLDERS}",
+    ResourceKind.SETTING: "replace it (a list with `!override`), or repeat it to share it",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Footprint:
+    """An environment's resources, and its overlays as locations name them."""
+
+    environment: Environment
+    overlays: Sequence[str]
+    resources: Sequence[Resource]
+
+
+def iter_conflicts(own: Footprint, others: Iterable[Footprint]) -> Iterator[tuple[Location, str]]:
+    """Yield an error for each resource that an environment must not share."""
+    reported: set[Hashable] = set()
+    for other in others:
+        is_sibling = other.environment.key == own.environment.key
+        own_files = [file for file in own.overlays if is_sibling or file not in other.overlays]
+        is_apart = may_be_on_different_clusters(own.environment, other.environment)
+        name = "other names of " * is_sibling + other.environment.key
+        place = own_files[-1] if own_files else "an overlay of its own"
+        for mine, theirs in _iter_overlaps(own.resources, other.resources):
+            is_invited = is_apart or _is_shared_in(theirs, {*other.overlays} - {*own.overlays})
+            if mine.identity not in reported and not _may_share(mine, own_files, is_invited):
+                reported.add(mine.identity)
+                problem = f"{own.environment.display_name} would share the {mine.noun} with {name}"
+                yield mine.location, f"{problem}: in {place}, {_REMEDIES[mine.kind]}"
+
+
+def _may_share(resource: Resource, own_files: Collection[str], is_invited: bool) -> bool:
+    """Return whether sharing is deliberate.
+
+    An overlay may be a copy of another, so repeating an address or a place of data is not enough.
+    is_invited: the other environment has declared the sharing, or may be on another cluster.
+    """
+    if resource.is_default or _is_shared_in(resource, own_files):
+        return True
+    is_repeated = resource.location.file in own_files
+    return is_repeated and (is_invited or resource.kind is ResourceKind.SETTING)
+
+
+def _is_shared_in(resource: Resource, files: Collection[str]) -> bool:
+    return resource.shared_at is not None and resource.shared_at.file in files
+
+
+def _iter_overlaps(
+    own: Sequence[Resource], others: Sequence[Resource]
+) -> Iterator[tuple[Resource, Resource]]:
+    by_identity: dict[Hashable, list[Resource]] = {}
+    for resource in others:
+        by_identity.setdefault(resource.identity, []).append(resource)
+    folders = [identity for identity in by_identity if isinstance(identity, PurePath)]
+    for mine in own:
+        identities: list[Hashable] = [mine.identity]
+        if isinstance(path := mine.identity, PurePath):
+            identities += (other for other in folders if path in other.parents)
+            identities += (
+                p for p in path.parents if not all(r.is_passive for r in by_identity.get(p, ()))
+            )
+        for theirs in (r for identity in identities for r in by_identity.get(identity, ())):
+            if not (mine.is_passive and theirs.is_passive):
+                yield mine, theirs

@@ -1,0 +1,135 @@
+"""An environment inherits no resource of another. Production's env file is absent by default."""
+
+import pytest
+
+from skep.client.compose.core.report import ComposeError
+from tests.unit.skep.client.compose.environments.conftest import web
+
+
+def volume(keys):
+    return web("volumes: [data:/data]", f"volumes: {{data: {{{keys}}}}}")
+
+
+def secret(keys):
+    return web("secrets: [key]", f"secrets: {{key: {{{keys}}}}}")
+
+
+def http(keys):
+    return web(f"x-skep: {{http: {{port: 80, {keys}}}}}")
+
+
+# An overlay that only repeats these is still refused.
+EXCLUSIVE = {
+    "volume pgdata": volume("name: pgdata"),
+    "device of volume data": volume("driver_opts: {type: nfs, o: addr=nas, device: ':/shop'}"),
+    "folder /srv/shop": web("volumes: [/srv/shop/:/data]"),
+    "folder .*/uploads": web("volumes: [./uploads:/data]"),
+    "port 8080/tcp": web("ports: ['${PORT:-8080}:80']"),
+    "host name shop.test": http("host: [$SKEP_ENV.test, Shop.Test.]"),
+    "host name www.test": http("host: $SKEP_ENV.test, redirect-host: www.test"),
+    "host name b.test": web(
+        "labels: ['traefik.http.routers.$SKEP_ENV.rule=Host(`$SKEP_ENV`) || Host(`b.test`)']"
+    ),
+    "Traefik http service web": web(
+        "deploy: {labels: [traefik.http.services.web.loadbalancer.server.port=80]}"
+    ),
+    "alias api on the network proxy": web(
+        "networks: {proxy: {aliases: [api]}}", "networks: {proxy: {external: true}}"
+    ),
+    "secret fixed": secret("name: fixed, driver: generate"),
+}
+SHAREABLE = {
+    "volume data": volume("external: true"),
+    "volume media": volume("name: media, x-skep: {volume: shared}"),
+    "folder /media": web("volumes: [/media:/m]\n    x-skep: {shared-folders: /m}"),
+    "network backend": web("", "networks: {default: {name: backend}}"),
+    "file app.env": web("env_file: app.env"),
+    "file tls.key": web("volumes: [./tls.key:/tls.key:ro]"),
+    "file key.txt": secret("file: key.txt"),
+    "secret key": secret("external: true"),
+    "command of secret key": secret("command: [pass, shop]"),
+    "value of the variable KEY": secret("environment: KEY"),
+    "Vault path kv/shop": secret("driver: vault, x-skep: {vault: {path: kv/shop}}"),
+    "skep.backup.schedule of volume data": volume("x-skep: {backup: {schedule: 0 3 * * *}}"),
+    "backup repository s3": web("x-skep: {backup: {repository: s3}}"),
+}
+SHELL = {"KEY": "hunter2"}
+
+
+@pytest.fixture(autouse=True)
+def _private_files(folder):
+    for name in ("app.env", "tls.key", "key.txt", "nginx.conf"):
+        folder.write(name, "A=1")
+
+
+@pytest.mark.parametrize("noun", EXCLUSIVE | SHAREABLE)
+def test_inherited_resource_is_refused_except_in_the_main_environment(load, folder, noun):
+    text = (EXCLUSIVE | SHAREABLE)[noun]
+    with pytest.raises(ComposeError, match=f"share the {noun} with production: in staging.yaml"):
+        load("staging", text, shell=SHELL)
+
+    folder.write("production.env", "")
+    assert load("production", text, shell=SHELL).spec.Name == "shop"
+
+
+@pytest.mark.parametrize("noun", EXCLUSIVE)
+def test_copied_overlay_and_two_names_of_a_pattern_are_refused(load, noun):
+    with pytest.raises(ComposeError, match=f"{noun} with other names of pr-"):
+        load("pr-1", web(), preview=EXCLUSIVE[noun])
+    with pytest.raises(ComposeError, match=f"{noun} with production"):
+        load("staging", web(), production=EXCLUSIVE[noun], staging=EXCLUSIVE[noun])
+
+
+@pytest.mark.parametrize("noun", SHAREABLE)
+def test_own_overlay_shares_a_resource_deliberately(load, noun):
+    text = SHAREABLE[noun]
+    for name in ("staging", "pr-1"):
+        assert load(name, text, staging=text, preview=text, shell=SHELL).spec.Name == f"shop-{name}"
+
+
+@pytest.mark.parametrize(
+    ("text", "overlay"),
+    [
+        (volume("name: data-$SKEP_ENV"), ""),
+        (volume("name: '{{.Service.Name}}-{{.Task.Slot}}'"), ""),
+        (web("volumes: [./nginx.conf:/etc/nginx.conf, /etc/localtime:/t, '/srv:/s:ro']"), ""),
+        (web("ports: ['80']"), ""),
+        (web("ports: ['${PORT:?}:80']"), ""),
+        (http("host: [$DOMAIN]"), ""),
+        (http("host: shop.test/$SKEP_ENV"), ""),
+        (web("ports: ['80:80']"), web("ports: !reset []")),
+        (web("env_file: gone.env"), web("env_file: !override app.env")),
+        (secret("file: gone.txt"), secret("file: key.txt")),
+        (volume("x-skep: {backup.schedule: 0 3 * * *}"), volume("x-skep: {backup.schedule: off}")),
+    ],
+)
+def test_separate_resources_are_accepted(load, folder, text, overlay):
+    folder.write("staging.env", "PORT=81\nDOMAIN=staging.test")
+
+    assert load("staging", text, staging=overlay).warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("production", "staging", "noun"),
+    [
+        (volume(""), volume("name: shop_data"), "volume shop_data"),
+        (web("volumes: [/srv:/d]"), web("volumes: [/srv/staging:/d]"), "folder /srv/staging"),
+        (web("volumes: [/srv/shop:/d]"), web("volumes: [/srv:/d]"), "folder /srv"),
+    ],
+)
+def test_resource_is_recognized_in_another_spelling(load, production, staging, noun):
+    with pytest.raises(ComposeError, match=f"{noun} with production"):
+        load("staging", web(), production=production, staging=staging)
+
+
+def test_environments_on_two_clusters_may_repeat_a_stack_and_a_port(load):
+    head = """x-skep:
+  environments:
+    production: {stack: shop, context: a}
+    staging: {stack: shop, context: b, overlay: staging.yaml}
+"""
+    text = web("ports: ['80:80']\n    volumes: [data:/data]", "volumes: {data: {}}")
+    with pytest.raises(ComposeError, match="port 80"):
+        load("staging", text, head=head)
+
+    assert load("staging", text, head=head, staging=text).spec.Name == "shop"
