@@ -23,6 +23,7 @@ from manager.state.objects.task import Task
 from manager.state.refs import resolve
 from skep.api.addresses import Subnet, get_ip_version
 from skep.api.errors import SkepError
+from skep.api.filters import Filters, passes_label_filters
 from skep.api.paging import WHOLE_LIST, Page, PageRequest
 from skep.api.types.cluster_networks import Endpoint
 from skep.api.types.networks import (
@@ -54,9 +55,19 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
     return _describe(view, network, is_verbose=is_verbose)
 
 
-async def list_networks(env: ClusterEnv, request: PageRequest = WHOLE_LIST) -> Page[Network]:
-    """Return the swarm-scoped networks. The agent adds its local networks, and applies filters."""
-    page = await select_rows(env.store.view(), NETWORKS, lambda _: True, request)
+async def list_networks(
+    env: ClusterEnv, request: PageRequest = WHOLE_LIST, filters: Filters | None = None
+) -> Page[Network]:
+    """Return the swarm-scoped networks that pass the label filters.
+
+    The agent adds its local networks, and applies all filters. A standalone manager has no agent,
+    and `stack rm` removes each network that it lists by the stack's label.
+    """
+
+    def matches(network: StoredNetwork) -> bool:
+        return filters is None or passes_label_filters(network.spec.Labels, filters)
+
+    page = await select_rows(env.store.view(), NETWORKS, matches, request)
     return page.render(_to_api)
 
 

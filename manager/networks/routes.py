@@ -29,7 +29,7 @@ _STATUS_SINCE = (1, 52)
 @router.get("/networks", openapi_extra=describe_list(Network))
 async def get_networks(env: Cluster, query: Query) -> Response:
     """List swarm-scoped networks."""
-    return PageResponse(await list_networks(env, parse_page(query, "network")))
+    return PageResponse(await list_networks(env, parse_page(query, "network"), query.filters()))
 
 
 @router.post("/networks/create")

@@ -149,6 +149,8 @@ def _get_filters(stack: str) -> dict[str, list[str]]:
 def _list_ids(api: ApiClient, stack: str, kind: str) -> list[tuple[str, str]]:
     """Return the names and ids of a stack's objects of one kind."""
     objects = list_objects(api, f"/{kind}s", dict[str, Any], _get_filters(stack))
+    if kind == "network":  # a standalone manager before 0.5.0 ignores the filter
+        objects = [n for n in objects if (n.get("Labels") or {}).get(NAMESPACE_LABEL) == stack]
     return sorted(
         (item.get("Spec", item)["Name"], item.get("ID") or item["Id"]) for item in objects
     )
