@@ -69,7 +69,7 @@ from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project
 from skep.client.compose.sealed_secrets import load_sealed_secrets
 from skep.client.compose.variables import find_dotenv, load_variables
-from skep.client.core.environments import Environments
+from skep.client.core.environments import ENVIRONMENT_VARIABLE, Environments
 from skep.client.core.project import ProjectOutline
 
 _DEFAULT_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -139,11 +139,22 @@ def load_stack(
     settings = fetch_settings(_find_name(request))
     if request.selection is None:
         return _load_in_dialect(request, settings)
-    check_sources(request.selection, files)
-    selected, stored = request.selection.sources.environment, settings.Environment
+    return _load_environment(request, request.selection, settings, ttl_ns)
+
+
+def _load_environment(
+    request: _Request, selection: Selection, settings: StackSettings, ttl_ns: int | None
+) -> LoadedStack:
+    check_sources(selection, request.files)
+    selected, stored = selection.sources.environment, settings.Environment
     ttl_ns = ttl_ns or selected.ttl_ns or (stored.TTL if stored else 0)
     loaded = _load_in_dialect(replace(request, is_preview=ttl_ns > 0), settings)
-    return replace(loaded, environment=StackEnvironment(Name=selected.display_name, TTL=ttl_ns))
+    variables = ((ENVIRONMENT_VARIABLE, selected.slug),)  # the shell's may name another
+    return replace(
+        loaded,
+        environment=StackEnvironment(Name=selected.display_name, TTL=ttl_ns),
+        commands={name: replace(c, variables=variables) for name, c in loaded.commands.items()},
+    )
 
 
 def _load_in_dialect(request: _Request, settings: StackSettings) -> LoadedStack:

@@ -124,6 +124,14 @@ class Project:
             self._extended_files[key] = scope, merged
         return self._extended_files[key]
 
+    def _list_env_files(self, include: Section, directory: Path) -> list[str]:
+        """Record the env files of an included project, and return the files to read."""
+        paths: list[str] = include.get("env_file") or find_dotenv(directory)
+        self._report.included_env_files += ((path, include.location) for path in paths)
+        self._report.private.value_files.update(paths)
+        may_be_missing = self._report.keeps_unset_variables
+        return [path for path in paths if not may_be_missing or Path(path).is_file()]
+
     def _include(
         self, include: Section, document: Section, scope: Scope, parents: Sequence[str]
     ) -> None:
@@ -135,11 +143,7 @@ class Project:
             chain = [self._files.describe(parent) for parent in parents]
             _check_chain(chain, self._files.describe(path), location)
         directory = Path(include.get("project_directory") or Path(paths[0]).parent)
-        env_files = include.get("env_file") or find_dotenv(directory)
-        self._report.included_env_files += ((path, location) for path in env_files)
-        if self._report.keeps_unset_variables:
-            self._report.private.value_files.update(env_files)
-            env_files = [path for path in env_files if Path(path).is_file()]
+        env_files = self._list_env_files(include, directory)
         variables = load_variables(env_files, scope.variables, location, self._files, self._report)
         included = self.load(paths, Scope(directory, variables), location, parents)
         if included.get(LABEL_BLOCK):

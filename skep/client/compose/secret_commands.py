@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from collections.abc import Callable, Mapping
 from threading import Thread
@@ -60,7 +61,10 @@ def _run(
 
 def _capture(command: SecretCommand, timeout_s: float) -> tuple[bytes, int]:
     """Return the output and the exit code. The command inherits the terminal for prompts."""
-    process = subprocess.Popen(command.arguments, cwd=command.directory, stdout=subprocess.PIPE)
+    variables = os.environ | dict(command.variables)
+    process = subprocess.Popen(
+        command.arguments, cwd=command.directory, env=variables, stdout=subprocess.PIPE
+    )
     outputs: list[bytes] = []
 
     def read() -> None:

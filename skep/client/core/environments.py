@@ -12,7 +12,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.errors import InvalidArgument
+from skep.api.errors import Conflict, InvalidArgument
 from skep.api.stack_patterns import WILDCARD
 
 ENVIRONMENT_VARIABLE: Final = "SKEP_ENV"
@@ -56,6 +56,22 @@ class Environment(Struct, frozen=True, kw_only=True):
         """The name that managers store and messages show: the slug, if the name is unfit."""
         is_fit = self.name.isprintable() and len(self.name) <= _MAX_STORED_NAME_LENGTH
         return self.name if is_fit else self.slug
+
+    def check_stack(self, stored_name: str | None) -> None:
+        """Reject an existing stack, given the environment that it runs. Errors: Conflict.
+
+        A declared name adopts a stack without an environment, but a branch's name does not.
+        """
+        if stored_name not in (None, self.display_name):
+            raise Conflict(
+                f"stack {self.stack} runs the environment {stored_name}, not {self.display_name}: "
+                "check the declaration's `stack` and `context`"
+            )
+        if stored_name is None and self.has_pattern:
+            raise Conflict(
+                f"stack {self.stack} exists, but was not deployed as the environment "
+                f"{self.display_name}: choose another name, or name that stack if you mean it"
+            )
 
     def expand(self, suffix: str) -> Environment:
         """Return the environment of this pattern whose name has `suffix` in place of `*`."""

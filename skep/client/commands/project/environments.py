@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from skep.api.errors import Conflict, InvalidArgument
+from skep.api.errors import InvalidArgument
 from skep.api.types.stacks import StackSettings
 from skep.client.command import UsageError
 from skep.client.connection.declared_context import apply_declared_context
@@ -170,19 +170,8 @@ def _select(
 def check_stack_owner(args: argparse.Namespace, settings: StackSettings) -> None:
     """Reject an existing stack that only has the name of the environment's. Errors: Conflict."""
     environment, stored = select_environment(args), settings.Environment
-    if environment is None or settings.IsNew:
-        return
-    stack, name = environment.stack, environment.display_name
-    if stored is not None and stored.Name != name:
-        raise Conflict(
-            f"stack {stack} runs the environment {stored.Name}, not {name}: check the "
-            "declaration's `stack` and `context`"
-        )
-    if stored is None and environment.has_pattern and not args.has_named_stack:
-        raise Conflict(
-            f"stack {stack} exists, but was not deployed as the environment {name}: choose "
-            "another name, or name the stack too if you mean it"
-        )
+    if environment is not None and not settings.IsNew and (stored or not args.has_named_stack):
+        environment.check_stack(stored.Name if stored else None)
 
 
 def _report_unused_variable(args: argparse.Namespace, file: str) -> None:

@@ -103,7 +103,7 @@ def find_implied_project(args: argparse.Namespace) -> ProjectOutline | None:
 def fetch_stack(api: ApiClient, project: ProjectOutline) -> StackStatus:
     """Return the status of a project's stack. Errors: NotFound, which suggests other stacks."""
     try:
-        return api.get(api_path("stacks", project.stack), StackStatus)
+        status = api.get(api_path("stacks", project.stack), StackStatus)
     except ErrorResponse as error:
         is_denied = error.http_status == HTTPStatus.FORBIDDEN
         if not project.file or not (is_denied or ErrorReason.NO_SUCH_STACK in error.reasons):
@@ -123,6 +123,9 @@ def fetch_stack(api: ApiClient, project: ProjectOutline) -> StackStatus:
             else f"`skep deploy` deploys {project.file}."
         )
         raise NotFound(f"{problem}\n{advice}") from error
+    if project.environment:
+        project.environment.check_stack(status.Environment.Name if status.Environment else None)
+    return status
 
 
 def format_names(names: Sequence[str]) -> str:

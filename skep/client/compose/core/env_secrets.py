@@ -23,11 +23,15 @@ _read_secret_entry: Final = r.section_of({"secret": r.read_text}, required=["sec
 
 @dataclass(frozen=True, slots=True)
 class SecretCommand:
-    """A command whose output is a secret's data. It runs in its compose file's directory."""
+    """A command whose output is a secret's data. It runs in its compose file's directory.
+
+    variables: added to the shell's.
+    """
 
     arguments: tuple[str, ...]
     directory: PurePath
     location: Location
+    variables: tuple[tuple[str, str], ...] = ()
 
 
 def read_secret_command(value: Value) -> SecretCommand:

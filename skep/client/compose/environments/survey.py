@@ -44,9 +44,13 @@ class _SurveyReport(Report):
         self.keeps_unset_variables = True
 
     def reject(self, location: Location, text: str) -> None:
-        keys = (unset.key for unset in self.unset_locations if unset.file == location.file)
-        if not any(key.startswith(location.key) for key in keys):
+        if not _has_unset_variable(self, location):
             super().reject(location, text)
+
+
+def _has_unset_variable(report: Report, location: Location) -> bool:
+    keys = (unset.key for unset in report.unset_locations if unset.file == location.file)
+    return any(key.startswith(location.key) for key in keys)
 
 
 def isolate_environment(
@@ -68,6 +72,8 @@ def isolate_environment(
 
 
 class _Survey:
+    """Compares an environment with each other one. A sample name stands for a pattern."""
+
     def __init__(self, selection: Selection, files: Files, report: Report) -> None:
         self._selection = selection
         self._files = files
@@ -128,7 +134,8 @@ class _Survey:
             model = project.load([*self._selection.base_paths, *overlays], scope, sources.location)
         except ComposeError as error:
             raise ComposeError(
-                f"cannot check what is shared with the environment {environment.key}:\n{error.message}"
+                f"cannot check what is shared with the environment {environment.key}:\n"
+                f"{error.message}"
             ) from error
         apply_label_blocks(model, report)
         private = self._report.private
@@ -165,7 +172,10 @@ class _Survey:
         trees = {m["source"]: self._read_tree(m["source"]) for m in iterate_local_binds(model)}
         active = Namespace(namespace.name, model, report)
         binds = BindConverter(active, self._selection.directory, StackProject(), trees, (), {})
-        resources = [*iter_resources(binds, self._describe_file)]
+        resources = [
+            replace(r, is_guess=_has_unset_variable(namespace.report, r.location))
+            for r in iter_resources(binds, self._describe_file)
+        ]
         resources += (self._describe_file(*item) for item in namespace.report.included_env_files)
         declared = sources.env_files or ()
         resources += (self._describe_file(path, sources.location) for path in declared)

@@ -72,14 +72,15 @@ def _iter_overlaps(
     by_identity: dict[Hashable, list[Resource]] = {}
     for resource in others:
         by_identity.setdefault(resource.identity, []).append(resource)
-    folders = [identity for identity in by_identity if isinstance(identity, PurePath)]
+    folders = [(r.identity, r) for r in others if isinstance(r.identity, PurePath)]
     for mine in own:
-        identities: list[Hashable] = [mine.identity]
+        matches = [*by_identity.get(mine.identity, ())]
         if isinstance(path := mine.identity, PurePath):
-            identities += (other for other in folders if path in other.parents)
-            identities += (
-                p for p in path.parents if not all(r.is_passive for r in by_identity.get(p, ()))
+            matches += (r for other, r in folders if path in other.parents)
+            # Without its variable, `/srv/$TIER` would seem to contain every environment's folder.
+            matches += (
+                r
+                for other, r in folders
+                if other in path.parents and not (r.is_passive or r.is_guess)
             )
-        for theirs in (r for identity in identities for r in by_identity.get(identity, ())):
-            if not (mine.is_passive and theirs.is_passive):
-                yield mine, theirs
+        yield from ((mine, r) for r in matches if not (mine.is_passive and r.is_passive))

@@ -53,6 +53,7 @@ class Resource:
     identity:    equal for uses of one resource. Unlike `noun`, it may hold a secret.
     is_passive:  the use conflicts only with a use that is not passive, as a read-only mount does.
     is_default:  the stack's name gives the resource its name.
+    is_guess:    it is written with a variable that is not set here.
     shared_at:   the place that declares that other stacks use the resource too.
     """
 
@@ -62,6 +63,7 @@ class Resource:
     location: Location
     is_passive: bool = False
     is_default: bool = False
+    is_guess: bool = False
     shared_at: Location | None = None
 
 
@@ -124,8 +126,11 @@ def _iter_hosts(service: Section) -> Iterator[Resource]:
     labels = get_labels(service)
     for label in (HTTP_HOST, HTTP_PREVIEW_HOST, HTTP_REDIRECT_HOST):
         for rule in label.read(labels):
+            port = "" if rule.port in (0, 80, 443) else f":{rule.port}"
             yield _build(
-                ResourceKind.NAME, f"host name {rule.name}{rule.path}", labels.locate(label.name)
+                ResourceKind.NAME,
+                f"host name {rule.name}{port}{rule.path}",
+                labels.locate(label.name),
             )
     for section in (labels, service.get("labels", Section(service.location))):
         for key, text in section.items() if traefik_labels(section) else ():

@@ -35,6 +35,7 @@ class ManagerRoutes(dict[str, object]):
         )
         response = self._shop.call(serve_local(self._app, request))
         handler.send_response_only(response.status)
+        handler.send_header("Connection", "close")
         handler.end_headers()
         handler.wfile.write(response.body)
 

@@ -74,7 +74,7 @@ def test_daily_verbs_act_on_the_selected_environment_only(project, monkeypatch):
     assert "v2" not in project.skep("ps")
     project.skep("rollback --env staging")
     project.skep("stack rm", 2)
-    project.skep("stack rm --env staging")
+    assert "ingress" not in project.skep("stack rm --env staging")
     assert list_stacks(project) == ["shop"]
 
 
@@ -140,7 +140,7 @@ def test_branch_does_not_take_over_a_stack_that_only_has_its_name(project):
     Path("other.yaml").write_text(PLAIN)
     project.skep(f"stack {DEPLOY} -c other.yaml shop-pr-tools")
 
-    for verb in (DEPLOY, "stack rm"):
+    for verb in (DEPLOY, "rollback", "stack rm"):
         assert "was not deployed as the environment" in project.skep(f"{verb} --env pr-tools", 1)
 
 
@@ -198,6 +198,16 @@ def test_hints_reach_the_same_environment(
 )
 def test_data_comes_from_an_environment_or_else_a_stack(flag, stack):
     assert find_data_source(parse("deploy", f"--env copy-1 {flag}")) == stack
+
+
+def test_secrets_command_gets_the_selected_environment(project, monkeypatch):
+    command = "[sh, -c, 'echo $$SKEP_ENV | tee seen']"
+    Path("compose.yaml").write_text(f"{DECLARED}secrets: {{key: {{command: {command}}}}}")
+    monkeypatch.setenv("SKEP_ENV", "staging")
+
+    project.skep("plan --resolve-image=never --env production")
+
+    assert Path("seen").read_text() == "production\n"
 
 
 def test_shell_completes_environments(project):

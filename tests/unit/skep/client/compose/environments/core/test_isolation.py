@@ -96,6 +96,8 @@ def test_own_overlay_shares_a_resource_deliberately(load, noun):
         (web("ports: ['80']"), ""),
         (web("ports: ['${PORT:?}:80']"), ""),
         (http("host: [$DOMAIN]"), ""),
+        (http("host: 'shop.test:${PORT:-80}'"), ""),
+        (web("volumes: [/srv/$DOMAIN:/data]"), ""),
         (http("host: shop.test/$SKEP_ENV"), ""),
         (web("ports: ['80:80']"), web("ports: !reset []")),
         (web("env_file: gone.env"), web("env_file: !override app.env")),
