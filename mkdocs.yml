@@ -140,6 +140,7 @@ nav:
           - reference/stacks.md
           - reference/previews.md
           - reference/compose-files.md
+          - reference/environments.md
           - reference/plan-notes.md
           - reference/daily-verbs.md
           - reference/init.md

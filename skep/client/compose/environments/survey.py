@@ -49,7 +49,7 @@ class _SurveyReport(Report):
 
 
 def _has_unset_variable(report: Report, location: Location) -> bool:
-    keys = (unset.key for unset in report.unset_locations if unset.file == location.file)
+    keys = (unset.key for unset in report.unset_variables if unset.file == location.file)
     return any(key.startswith(location.key) for key in keys)
 
 

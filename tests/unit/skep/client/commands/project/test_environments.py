@@ -136,6 +136,17 @@ def test_abbreviations_of_execs_env_still_set_variables():
     assert (args.env, args.command) == (["A=1", "B=2", "C=3"], ["tool", "--en"])
 
 
+@pytest.mark.parametrize("name", ["pr-Fix/'$(é)`", "pr-\u200d" + "x" * 300], ids=["quotes", "long"])
+def test_preview_of_any_branch_passes_no_gate_and_stays_a_preview(project, monkeypatch, name):
+    Path("compose.yaml").write_text(DECLARED.replace("web", "w" * 40))
+    flag = f"--env {shlex.quote(name)}"
+
+    assert "a preview has one replica" in project.skep(f"{DEPLOY} {flag} --ttl 1d")
+    monkeypatch.setenv("IMAGE", "v2")
+    assert "is deployed" in project.skep(f"{DEPLOY} {flag} --until-paused")
+    assert len(project.skep(f"ps -q -f desired-state=running {flag}").split()) == 1
+
+
 def test_branch_does_not_take_over_a_stack_that_only_has_its_name(project):
     Path("other.yaml").write_text(PLAIN)
     project.skep(f"stack {DEPLOY} -c other.yaml shop-pr-tools")

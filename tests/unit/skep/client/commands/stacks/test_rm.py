@@ -8,9 +8,13 @@ from tests.unit.skep.client.commands.stacks.test_watch import NOT_FOUND, status
 
 NONE = (200, [])
 WEB = (200, [{"ID": "s", "Spec": {"Name": "shop_web"}}])
+# An older standalone manager also lists the networks that the filter excludes.
 NETWORK = (
     200,
-    [{"Id": "n", "Labels": {"com.docker.stack.namespace": "shop"}, "Name": "shop_default"}],
+    [
+        {"Id": "i", "Name": "ingress"},
+        {"Id": "n", "Labels": {"com.docker.stack.namespace": "shop"}, "Name": "shop_default"},
+    ],
 )
 REMOVE_WEB = [WEB, WEB, (200, {}), NONE, NONE]
 """The responses up to the list of networks."""

@@ -1,8 +1,12 @@
 """The declarations of environments, and the variables that each one gets."""
 
 import pytest
+import yaml
+from jsonschema import Draft7Validator
 
 from skep.api.errors import InvalidArgument
+from skep.client.compose.core.json_schema import build_json_schema
+from tests.manual.pages import example
 from tests.unit.skep.client.compose.environments.conftest import web
 
 
@@ -45,6 +49,20 @@ def test_invalid_declaration_is_explained(load, head, message):
 def test_declarations_in_an_included_file_are_not_ignored(load):
     with pytest.raises(InvalidArgument, match="move them to the main file"):
         load(None, web(), head="include: [other.yaml]\n", other=declare("{a: {}}"))
+
+
+def test_manuals_example_loads_and_matches_the_json_schema(load, folder):
+    folder.write(".env", "")
+    head, validator = (
+        example("environments.md", "compose.yaml"),
+        Draft7Validator(build_json_schema()),
+    )
+
+    stacks = [load(name, web(), head=head).spec.Name for name in ("production", "staging", "pr-12")]
+
+    assert stacks == ["shop", "shop-staging", "shop-pr-12"]
+    assert validator.is_valid(yaml.safe_load(head))
+    assert not validator.is_valid(yaml.safe_load(head.replace("overlay", "overlays")))
 
 
 def test_overlay_cannot_rename_the_stack(load):
