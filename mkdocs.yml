@@ -90,6 +90,8 @@ nav:
           - guides/roll-back.md
           - guides/migrations.md
           - guides/staging.md
+          - guides/preview-a-branch.md
+          - guides/branch-to-production.md
           - guides/ci.md
           - guides/canary.md
           - guides/blue-green.md

@@ -15,6 +15,7 @@ from tests.integration.node.images import docker_archive
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
 from tests.manual.shown_output import list_differences
+from tests.manual.test_branch_to_production import OVERLAYS
 from tests.manual.test_cluster_setup import run_on_fresh_machine
 
 pytestmark = [needs_hosts, pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")]
@@ -61,11 +62,16 @@ unshipped='select count(*) from orders where number < 100 and shipped is null'
 until [ "$(skep exec web shop sql "$unshipped")" = 0 ]; do sleep 1; done
 """
 _ORDER_IN_STAGING = """
-curl -fs -o /dev/null -d photo ${shop/8080/8081}/8
-for stack in shop staging; do
-    skep run ${stack}_web shop sql 'select number from orders where number < 100 order by 1' | xargs
+curl -fs -o /dev/null -d photo -H 'Host: staging.example.com' 10.199.0.11/8
+for name in production staging; do
+    SKEP_ENV=$name skep run web shop sql 'select number from orders where number < 100 order by 1' |
+        xargs
 done
-skep exec staging_web cat /uploads/4
+skep exec --environment staging web cat /uploads/4
+"""
+_CHANGE_STAGING = """
+sed -i 's/^RELEASE = .*/RELEASE = "9"/' shop.py
+skep deploy --env staging
 """
 
 
@@ -121,10 +127,15 @@ def list_steps(home: Path) -> list[Step]:
         Step(example("lost-node.md", "kill")),
         Step(example("lost-node.md", "check")),
         Step(_COUNT_LOST_ORDERS, "0\n"),
+        Step("cat >>compose.yaml <<END\n" + example("staging.md", "environments") + "END", ""),
+        Step(example("staging.md", "move")),
+        Step(example("staging.md", "seal")),
+        Step(example("staging.md", "delete")),
         Step(example("staging.md", "deploy")),
-        Step(example("staging.md", "copy")),
-        Step(example("staging.md", "password")),
-        Step(_ORDER_IN_STAGING, "1 2 3 4 5 6 7\n1 2 3 4 8\nphoto"),
+        Step(_ORDER_IN_STAGING, "1 2 3 4 5 6 7\n1 2 3 4 5 6 7 8\nremoved\n"),
+        Step(_CHANGE_STAGING),
+        Step(example("staging.md", "promote")),
+        Step("curl -fs 10.199.0.11:8080", "9"),
         Step(example("lost-node.md", "down")),
     ]
 
@@ -134,7 +145,8 @@ def test_tutorial_keeps_the_orders_and_prints_what_its_pages_show(tmp_path: Path
     python, _, redis = make_hub_images()
     (tmp_path / "hub.tar").write_bytes(docker_archive([python, redis, *make_member_bases()]))
     shutil.copytree(ROOT / "examples/shop", tmp_path / "shop")
-    (tmp_path / "shop/staging.yaml").write_text(example("staging.md", "staging.yaml"))
+    for name, text in OVERLAYS.items():
+        (tmp_path / "shop" / name).write_text(text)
     steps = list_steps(tmp_path)
     script = f"\necho '{_SEPARATOR}'\n".join(step.render() for step in steps)
 
@@ -147,6 +159,5 @@ def test_tutorial_keeps_the_orders_and_prints_what_its_pages_show(tmp_path: Path
     assert [output for _, output in checks] == [step.output for step, _ in checks]
     differences = [list_differences(_PAGES, step.commands, output) for step, output in blocks]
     assert [line for lines in differences for line in lines] == []
-    tutorial = session.partition("staging")[0]  # the guide explains its own warning
-    alarms = re.findall("^(?:Warning|Hazard)[^:]*:[^:]*", tutorial, re.MULTILINE)
+    alarms = re.findall("^(?:Warning|Hazard)[^:]*:[^:]*", session, re.MULTILINE)
     assert alarms == ["Hazard (downtime): service shop_db"]  # the page on the lost node names it

@@ -244,3 +244,25 @@ def test_stack_whose_database_cannot_run_has_no_green_badge(log_in, manager: Hos
         expect(card(page, "What is wrong")).to_contain_text(re.compile(r"\d+ passed, \d failed"))
     finally:
         manager.docker("node", "update", "--label-rm=x", "host0")
+
+
+def test_preview_has_its_address_and_expiry_and_its_name_stays_text(log_in, manager: Host) -> None:
+    name = "fix/<b>search</b>"
+    web = {
+        "Name": "pr_web",
+        "Labels": {"skep.http.port": "80", "skep.http.host": "pr.example.com"},
+        "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
+    }
+    request = {
+        "Spec": {"Name": "pr", "Services": [web]},
+        "Environment": {"Name": name, "TTL": 80 * 3600 * 10**9},
+    }
+    access.call_as_root(manager, "POST", "/stacks/pr/deploy", request)
+    wait_for_tasks(manager, "pr_web", 1)
+    page = log_in("ada", "stacks")
+
+    row = rows(page, f"{name}, expires in 3")
+    expect(link(row, "http://pr.example.com")).to_be_visible()
+    assert find_layout_faults(page, "previews") == []
+    page.goto("stacks/pr")
+    expect(page.get_by_role("main")).to_contain_text(f"environment {name}, expires in 3")

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.client.core.environments import derive_slug
 from skep.client.main import main
 from tests.unit.skep.client.commands.stacks.test_deploy import daemon
 from tests.unit.skep.client.commands.stacks.test_environment_status import ENVIRONMENT
@@ -46,6 +47,25 @@ def test_deploy_has_its_address_expiry_hazards_and_changes(daemon):
         "```text\ndata: service shop_db: it has no volume\n```",
         "**Changes**",
         "```diff\n~ service shop_web\n    Image: (none) -> web:2\n```\n",
+    ]
+
+
+def test_name_of_a_branch_stays_text_in_the_headline(daemon):
+    name = "fix/`@all`<b>[a](b)#1"
+    Path("compose.yaml").write_text(
+        "{name: shop, services: {web: {image: web}}, x-skep: {environments: {fix/*: {}}}}"
+    )
+    daemon.responses["/stacks/shop/settings"]["IsNew"] = True
+    stack = f"shop-{derive_slug(name)}"
+    daemon.responses = {path.replace("shop", stack): r for path, r in daemon.responses.items()}
+    daemon.responses["/version"] = {"Components": [{"Name": "Skep", "Version": "0.5.0"}]}
+
+    assert main(["deploy", *FLAGS[1:], "--env", name]) == 0
+
+    headline = PARSER.parse(Path("comment.md").read_text())[1]
+    assert [(token.type, token.content) for token in headline.children] == [
+        ("text", "Deployed: "),
+        ("code_inline", name),
     ]
 
 
