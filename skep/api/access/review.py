@@ -22,6 +22,7 @@ from skep.api.types.access import AccessDecision, Entitlement, Grant, WhoAmI
 _SHARED_KINDS = ("node", "cluster", "system")
 """No stack owns objects of these kinds, so a right in any scope suffices."""
 _KINDS_CHECKED_IN_ROUTES = {
+    "export": "stack",
     "reveal": "service container config volume network image",
     "update": "service",
     "use": "secret config network volume service claim",
