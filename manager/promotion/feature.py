@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.feature import ManagerFeature
+from manager.feature import FeatureEnv, ManagerFeature
 from manager.promotion import routes
 
-FEATURE: Final = ManagerFeature(routers=(routes.router,))
+FEATURE: Final[ManagerFeature[FeatureEnv]] = ManagerFeature(routers=(routes.router,))
