@@ -19,16 +19,16 @@ from skep.api.errors import Conflict, Unavailable
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_principal
-from skep.api.types.promotion import NODE_PROMOTION_PATH, ImagePromotion, StackRelease
+from skep.api.types.promotion import NODE_PROMOTION_PATH, PromotionRequest, RunningRelease
 
 router = APIRouter()
 
 _Env = Annotated[BuildPlanEnv, Depends(get_cluster_env)]
-_Body = Annotated[ImagePromotion, body(ImagePromotion)]
+_Body = Annotated[PromotionRequest, body(PromotionRequest)]
 _NODE_TIMEOUT_S: Final = 8.0  # three attempts fit into the 30 s that a follower waits
 
 
-@router.get("/stacks/{name}/release", openapi_extra=describe(StackRelease))
+@router.get("/stacks/{name}/release", openapi_extra=describe(RunningRelease))
 async def get_stack_release(name: str, env: _Env) -> JsonResponse:
     """Show the images that a stack runs, and whether they can be promoted."""
     inventory = await wait_for_inventory(env)

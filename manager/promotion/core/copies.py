@@ -21,7 +21,7 @@ from skep.api.errors import Conflict, InvalidArgument
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_images import ImageGrant
-from skep.api.types.promotion import ImagePromotion, PromotedImage
+from skep.api.types.promotion import PromotedImage, PromotionRequest
 from skep.api.types.tasks import Placement
 
 _MAX_TRIED_NODES: Final = 3
@@ -39,7 +39,7 @@ def plan_image_copies(
     inventory: ImageInventory,
     rights: Rights | Unrestricted,
     stack: str,
-    request: ImagePromotion,
+    request: PromotionRequest,
 ) -> list[ImageCopy]:
     """Return a copy for each image that the stack cannot use yet.
 

@@ -23,7 +23,7 @@ from manager.trust.core.checks import get_image
 from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.labels.table.services import BUILT_DATABASE, BUILT_FILES, BUILT_FROM, Condition
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.promotion import ReleasedImage, StackRelease
+from skep.api.types.promotion import ReleasedImage, RunningRelease
 from skep.api.types.stack_builds import is_built_from
 from skep.api.types.stacks import DeployState, WatchState
 from skep.api.types.tasks import Placement
@@ -33,7 +33,7 @@ _BUILD_LABELS: Final = (BUILT_FROM.name, BUILT_DATABASE.name, BUILT_FILES.name)
 
 def describe_release(
     view: View, inventory: ImageInventory, stack: str, now_ns: int
-) -> StackRelease:
+) -> RunningRelease:
     """Return the images that a stack runs now. Errors: NoSuchStack."""
     latest = find_latest(view, stack)
     services = [service for service in list_services(view, stack) if get_owner(service) == stack]
@@ -45,7 +45,7 @@ def describe_release(
         for service in services
         if (problem := _find_service_problem(view, service, now_ns))
     ]
-    return StackRelease(
+    return RunningRelease(
         Stack=stack,
         ClusterID=get_cluster(view.clusters).id,
         Images={

@@ -367,8 +367,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceUpdateResponse": classify(Warnings=MESSAGE),
     },
     "skep.api.types.promotion": {
+        "PromotedImage": classify("Service Image"),
         "ReleasedImage": classify("Image Labels"),
-        "StackRelease": classify("Stack ClusterID Images Commits Problems"),
+        "RunningRelease": classify("Stack ClusterID Images Commits Problems"),
     },
     "skep.api.types.stack_builds": {
         "DeployedBuild": classify("Digest Label Records"),

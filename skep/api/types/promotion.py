@@ -26,7 +26,7 @@ class ReleasedImage(Struct, frozen=True, kw_only=True):
     IsMember: bool = False
 
 
-class StackRelease(Struct, frozen=True, kw_only=True):
+class RunningRelease(Struct, frozen=True, kw_only=True):
     """The images that a stack runs, by the services' names without the stack's prefix.
 
     Revision:   the revision that has deployed these images; 0 if another command has.
@@ -51,7 +51,7 @@ class PromotedImage(Struct, frozen=True, kw_only=True):
     Image: str
 
 
-class ImagePromotion(Struct, frozen=True, kw_only=True):
+class PromotionRequest(Struct, frozen=True, kw_only=True):
     """A request to let a stack use local images that the stack `From` of that cluster runs."""
 
     From: str

@@ -14,7 +14,6 @@ from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
 HAS_TLS = True
-PAGE = "promotion.md"
 COMPOSE = """
 name: shop
 x-skep:
@@ -45,7 +44,7 @@ services:
 @pytest.fixture(scope="module")
 def users(swarm, tmp_path_factory):
     swarm[1].docker("tag", "busybox", "localhost:1/tool")
-    policy = yaml.safe_load(example(PAGE, "policy"))
+    policy = yaml.safe_load(example("promotion.md", "policy"))
     policy["scopes"] |= yaml.safe_load(example("roles.md", "pattern", {"10": "1"}))["scopes"]
     policy["grants"] += [
         {"user": "ci-previews", "role": "admin", "scope": "previews"},
@@ -83,7 +82,9 @@ def refusal(user, *args):
 def test_production_owns_the_promoted_images(swarm, users, tmp_path):
     staging, production, other = users["staging"], users["production"], users["other"]
     file = write(tmp_path, "one")
-    plan, deploy = ([*shlex.split(c)[1:], *file] for c in example(PAGE, "promote").splitlines())
+    plan, deploy = (
+        [*shlex.split(c)[1:], *file] for c in example("promotion.md", "promote").splitlines()
+    )
     staging.skep("deploy", *file, "--env=staging", "--commit=c1")
     first = list_digests(swarm, "shop-staging")
     write(tmp_path, "two")

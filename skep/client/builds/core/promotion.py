@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from skep.api.errors import Conflict
 from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.promotion import PromotedImage, ReleasedImage, StackRelease
+from skep.api.types.promotion import PromotedImage, ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DIRTY_SUFFIX, IMAGE_LABEL, StackSpec
 from skep.api.types.tasks import Placement
@@ -26,7 +26,7 @@ class PromotionRefused(Conflict):
         super().__init__("\n  ".join([f"cannot promote stack {source}:", *reasons]))
 
 
-def choose_commit(release: StackRelease, expected: str) -> str:
+def choose_commit(release: RunningRelease, expected: str) -> str:
     """Return the commit to record, given the checkout's or --commit. Errors: PromotionRefused."""
     if not expected:
         return next(reversed(release.Commits), "")
@@ -57,7 +57,7 @@ class ImageChoice:
     copies:     the chosen images that no registry has.
     """
 
-    release: StackRelease
+    release: RunningRelease
     deployed: Mapping[str, ReleasedImage]
     built: Collection[str]
     platforms: Mapping[str, Collection[str]]

@@ -15,7 +15,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError
-from skep.api.types.promotion import ImagePromotion
+from skep.api.types.promotion import PromotionRequest
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest, StackPlan, StackSpec
 from skep.client.builds.order import order_builds
@@ -50,7 +50,7 @@ class StackBuilds:
     pending: list[PendingBuild] = field(default_factory=list)
     pinned: list[ServiceSpec] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    promotion: ImagePromotion | None = None
+    promotion: PromotionRequest | None = None
     source: str = ""
 
     def list_services(self) -> list[ServiceSpec]:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
-from skep.api.types.promotion import ImagePromotion, StackRelease
+from skep.api.types.promotion import PromotionRequest, RunningRelease
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import BuildSettings
 from skep.api.types.stacks import StackDeployRequest, StackSpec
@@ -41,7 +41,7 @@ def plan_promotion(
         raise UsageError("--from builds nothing, so it excludes --build, --pull and --no-cache")
     require_level_support(api, CompatibilityLevel.V0_5, "--from")
     release, context = _fetch_source(api, args)
-    own = fetch_if_allowed(api, api_path("stacks", stack.Name, "release"), StackRelease)
+    own = fetch_if_allowed(api, api_path("stacks", stack.Name, "release"), RunningRelease)
     if own is not None and (own.Stack, own.ClusterID) == (release.Stack, release.ClusterID):
         raise UsageError(f"--from names stack {stack.Name} itself")
     if release.Problems:
@@ -53,7 +53,7 @@ def plan_promotion(
     print_warnings(choice.warnings)
     if release.IsWatched:
         print_warning(f"stack {release.Stack} is still watched, and may yet be rolled back")
-    promotion = ImagePromotion(
+    promotion = PromotionRequest(
         From=release.Stack, ClusterID=release.ClusterID, Images=choice.copies
     )
     _send(api, stack.Name, replace(promotion, DryRun=True))
@@ -66,7 +66,10 @@ def plan_promotion(
 
 
 def copy_images(
-    api: ApiClient, args: argparse.Namespace, request: StackDeployRequest, promotion: ImagePromotion
+    api: ApiClient,
+    args: argparse.Namespace,
+    request: StackDeployRequest,
+    promotion: PromotionRequest,
 ) -> None:
     """Give the stack the local images, unless its deploy would be refused. Errors: SkepError."""
     if promotion.Images:
@@ -74,11 +77,11 @@ def copy_images(
         _send(api, request.Spec.Name, promotion)
 
 
-def _send(api: ApiClient, stack: str, promotion: ImagePromotion) -> None:
+def _send(api: ApiClient, stack: str, promotion: PromotionRequest) -> None:
     api.post(api_path("stacks", stack, "images", "promote"), list[str], body=promotion)
 
 
-def _fetch_source(api: ApiClient, args: argparse.Namespace) -> tuple[StackRelease, str]:
+def _fetch_source(api: ApiClient, args: argparse.Namespace) -> tuple[RunningRelease, str]:
     """Return the source's release, and its context if that is not the target's."""
     target, source = select_environment(args), find_environments(args).find(args.promote_from)
     stack, context = source.stack if source else args.promote_from, ""
@@ -96,7 +99,7 @@ def _fetch_source(api: ApiClient, args: argparse.Namespace) -> tuple[StackReleas
                 # SKEP_TOKEN is the target's credential, which another cluster must not get.
                 api, context = ApiClient(endpoint), choose_context(flags)
                 require_level_support(api, CompatibilityLevel.V0_5, "--from")
-        return api.get(api_path("stacks", stack, "release"), StackRelease), context
+        return api.get(api_path("stacks", stack, "release"), RunningRelease), context
     except SkepError as error:
         place = f"in context {context}: " if context else ""
         raise PromotionRefused(stack, [place + error.message]) from error
@@ -106,8 +109,8 @@ def _prepare_choice(
     api: ApiClient,
     stack: StackSpec,
     builds: Mapping[str, ServiceBuild],
-    release: StackRelease,
-    own: StackRelease | None,
+    release: RunningRelease,
+    own: RunningRelease | None,
 ) -> ImageChoice:
     active = {name: build.definition for name, build in builds.items() if build.is_active}
     groups = group_services([s for s in stack.Services if not get_reference(s).digest], active)

@@ -10,7 +10,7 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict
 from skep.api.types.cluster_images import ImageReport, ReportedImage
 from skep.api.types.nodes import Platform
-from skep.api.types.promotion import ImagePromotion, PromotedImage
+from skep.api.types.promotion import PromotedImage, PromotionRequest
 from skep.api.types.tasks import Placement
 from tests.unit.manager.stacks.harness import service, stack
 from tests.unit.manager.stacks.test_builds import DIGEST, set_node
@@ -30,7 +30,7 @@ def plan(shop, holders, image=f"live-web@{DIGEST}"):
     web = service("web", f"web@{DIGEST}")
     placement = Placement(Platforms=[Platform("amd64", "linux"), Platform("arm64", "linux")])
     shop.deploy(stack(replace(web, TaskTemplate=replace(web.TaskTemplate, Placement=placement))))
-    request = ImagePromotion(
+    request = PromotionRequest(
         From="shop",
         ClusterID=get_cluster(shop.view.clusters).id,
         Images=[PromotedImage(Service="web", Image=image)],

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.nodes import Platform
-from skep.api.types.promotion import ReleasedImage, StackRelease
+from skep.api.types.promotion import ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import TaskSpec
@@ -29,7 +29,7 @@ def pin(image, source, own=None, platforms=("linux/amd64",)):
     }
     images = {"other": PULLED} | ({"db": source} if source else {})
     choice = ImageChoice(
-        release=StackRelease(Stack="test", ClusterID="", Images=images),
+        release=RunningRelease(Stack="test", ClusterID="", Images=images),
         deployed={"db": own} if own else {},
         built=["shop_db"] if is_built else [],
         platforms={"shop_db": platforms},
@@ -77,7 +77,7 @@ def test_service_without_a_fitting_image_is_refused(arguments, error):
 
 def choose(commits, expected):
     return choose_commit(
-        StackRelease(Stack="t", ClusterID="", Images={}, Commits=commits), expected
+        RunningRelease(Stack="t", ClusterID="", Images={}, Commits=commits), expected
     )
 
 
