@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 
 from skep.api.behavior_changes.v0_5 import PROJECT_NAMES
-from skep.api.errors import InvalidArgument, NotFound, SkepError
+from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.services import Service
 from skep.api.types.stacks import StackStatus
 from skep.client.commands.project.environments import find_environments
@@ -67,12 +67,10 @@ def _suggest_environments(args: argparse.Namespace) -> Iterator[None]:
     """Add to the error for an unknown target that the project's names need an environment."""
     try:
         yield
-    except SkepError as error:
+    except (NotFound, ErrorResponse) as error:
+        is_unknown = isinstance(error, NotFound) or error.http_status == HTTPStatus.NOT_FOUND
         with suppress(InvalidArgument):
-            if (
-                error.http_status == HTTPStatus.NOT_FOUND
-                and (found := find_environments(args)).declared
-            ):
+            if is_unknown and (found := find_environments(args)).declared:
                 error.message += f"\nFor a service of {found.file}, add --environment."
         raise
 
