@@ -27,6 +27,7 @@ from manager.stacks.core.hazards.mounts import list_spec_claims
 from manager.state.core.transaction import Transaction
 from manager.state.queries.data_owners import get_scope_id
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.previews import find_environment
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, RENAMED_SERVERS
@@ -95,6 +96,12 @@ def iter_empty_successor_hazards(
                 ).as_blocking(old.Name, *volumes)
 
 
+def _is_other_environment(changeset: Changeset, stack: str) -> bool:
+    """Return whether the deploy is meant to run beside a stack, and not in its place."""
+    own, other = changeset.environment, find_environment(changeset.tx, stack)
+    return own is not None and (own.is_preview or (other is not None and other.Name != own.Name))
+
+
 def check_renamed_project(changeset: Changeset, specs: Sequence[ServiceSpec]) -> None:
     """Name the stack that has the database of a new stack's project.
 
@@ -116,6 +123,7 @@ def check_renamed_project(changeset: Changeset, specs: Sequence[ServiceSpec]) ->
         if c.volumes
         and (c.service_name.removeprefix(c.owner), c.source.removeprefix(c.owner)) in suffixes
         and get_scope_id(tx, c.owner) == get_scope_id(tx, stack)
+        and not _is_other_environment(changeset, c.owner)
     ]
     endpoints = {endpoint for spec in specs for endpoint in _list_endpoints(spec)}
     for claim in sorted(claims, key=lambda claim: -claim.meta.updated_ns):

@@ -97,6 +97,7 @@ def test_daily_verbs_act_on_the_selected_environment_only(project, monkeypatch):
         ("deploy --env pr-1 --ttl 3", 2, "write 12h or 3d"),
         ("exec --environment typo web sh", 1, "declares no environment"),
         ("exec --env staging web sh", 2, "--environment"),
+        ("exec web sh", 1, "add --environment"),
         ("run web sh", 125, "add --environment"),
         ("ps --env staging", 1, "environment staging is not deployed"),
     ],
@@ -145,6 +146,17 @@ def test_preview_of_any_branch_passes_no_gate_and_stays_a_preview(project, monke
     monkeypatch.setenv("IMAGE", "v2")
     assert "is deployed" in project.skep(f"{DEPLOY} {flag} --until-paused")
     assert len(project.skep(f"ps -q -f desired-state=running {flag}").split()) == 1
+
+
+def test_second_environment_is_not_taken_for_a_renamed_project(project):
+    database = "services:\n  db: {image: 'postgres:17', volumes: [data:/var/lib/postgresql/data]}"
+    text = DECLARED.replace("services:", f"volumes: {{data: {{}}}}\n{database}")
+    Path("compose.yaml").write_text(text)
+    project.skep(f"{DEPLOY} --env production")
+
+    assert "was renamed" not in project.skep("plan --resolve-image=never --env staging")
+    Path("compose.yaml").write_text(text.replace("stack: shop", ""))
+    assert "was renamed" in project.skep("plan --resolve-image=never --env production")
 
 
 def test_branch_does_not_take_over_a_stack_that_only_has_its_name(project):
