@@ -46,7 +46,7 @@ REGISTERED_FIELDS = {"cluster state": additions.FIELDS, "node messages": wire_ve
 # Each release adds its own level to these, which is stored only once all managers run that release.
 LEVEL_ENUMS = {"CompatibilityLevel", "StackDefaults"}
 # These values are stored only together with a registered field, which keeps them from old managers.
-GUARDED_VALUES = {"VolumeOperationKind": {"trial"}}
+GUARDED_VALUES = {"VolumeOperationKind": {"trial", "copy"}, "DeployPhase": {"data"}}
 
 ENGINE_DB_VERSION_1 = """
 CREATE TABLE schema (version INTEGER NOT NULL);

@@ -13,6 +13,7 @@ from manager.data.restores.core.progress import get_restore
 from manager.data.restores.load import load_dump
 from manager.data.stack_copies.core.source import (
     build_dump,
+    explain_late_install,
     explain_wait,
     get_origin,
     locate_source,
@@ -42,7 +43,7 @@ from skep.api.types.volume_steps import (
 )
 
 _MAX_PASSES: Final = 10
-_WAIT_TIMEOUT_S: Final = 6 * 3600.0
+_WAIT_TIMEOUT_S: Final = 48 * 3600.0
 
 
 class DataCopyDriver(Driver):
@@ -63,6 +64,7 @@ class DataCopyDriver(Driver):
             source = build_staging_name(run.id, index)
             step = CheckInstall(OperationID=run.id, Source=source, Name=name)
             await run.step(run.operation.target_node_id, step, StepDone)
+        await run.wait_while(lambda v: explain_late_install(v, run.operation), _WAIT_TIMEOUT_S)
 
     def on_stop(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Commit to the install, unless the deploy has ended, and another may have the claims."""

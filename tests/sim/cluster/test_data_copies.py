@@ -84,9 +84,9 @@ async def test_update_of_a_running_cleaning_job_does_not_count_as_its_success(cl
 
 
 @simulated(1, 1)
-async def test_failed_load_leaves_no_database_and_the_next_deploy_repeats_it(cluster):
+async def test_failed_load_leaves_no_volume_and_the_next_deploy_repeats_it(cluster):
     stack = await CopiedStack(cluster).install(node="m1")
-    stack.load_s, stack.load_code = 0.1, 1
+    stack.load_s, stack.load_code = 10, 1
 
     assert "the copy from staging has failed" in await stack.deploy(node="w1")
 

@@ -17,6 +17,7 @@ from manager.services.core.backup_settings import BackupSettings, find_backup_se
 from manager.state.objects.node import Node
 from manager.state.objects.restore import CopyOrigin
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.data_copies import list_unready_claims, map_awaited_copies
 from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import is_up
 from manager.state.queries.volume_ids import (
@@ -117,6 +118,16 @@ def explain_wait(state: State, operation: VolumeOperation) -> str:
         if other.is_active and other.origin and other.origin.is_dump and not other.origin.time_ns:
             return f"waits for the dump of {other.origin.volumes[0]}"
     return ""
+
+
+def explain_late_install(state: State, operation: VolumeOperation) -> str:
+    """Return the load that files wait for. If it fails, the next dump would be newer than they."""
+    if get_origin(operation).is_dump:
+        return ""
+    copies = map_awaited_copies(state, operation.owner).values()
+    loaded = {volume.name for copy in copies for volume in copy.volumes if volume.load}
+    unfilled = {c.source for c in list_unready_claims(state, operation.owner) if c.is_unfilled}
+    return f"waits for the load of {min(loaded & unfilled)}" if loaded & unfilled else ""
 
 
 def get_origin(operation: VolumeOperation) -> CopyOrigin:

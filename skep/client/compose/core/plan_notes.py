@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import PurePath
 
-from skep.api.labels.table.services import STATEFUL
+from skep.api.labels.table.services import CLEANS_DATA, STATEFUL
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackSpec
 from skep.client.compose.core.namespace import Namespace
@@ -49,7 +49,7 @@ def _format_path(path: PurePath, directory: PurePath) -> str:
 def _iter_life_cycle_texts(service: Section, spec: ServiceSpec) -> Iterator[_Text]:
     deploy, check = service.get("deploy", {}), service.get("healthcheck", {})
     if spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None:
-        if not deploy.get("mode"):
+        if not (deploy.get("mode") or CLEANS_DATA.read(spec.Labels)):
             yield (
                 "job",
                 "taken for a job, which runs again only after a change or a failure",
