@@ -36,7 +36,7 @@ def fill_staging(shop: CopiedShop, rows: int, uploads: int) -> None:
 
 
 def measure(shop: CopiedShop, name: str, rows: int, uploads: int) -> dict[Metric, float]:
-    """Deploy a preview, check its data, and remove it."""
+    """Deploy a preview, print its progress, check its data, and remove it."""
     order = f"curl -fs --noproxy '*' -m 2 -d photo {shop.manager.address}:{PREVIEW_PORT}/0 || true"
     with ThreadPoolExecutor(1) as pool:
         start_s = time.perf_counter()
@@ -44,8 +44,9 @@ def measure(shop: CopiedShop, name: str, rows: int, uploads: int) -> dict[Metric
         while not shop.run(order) and not command.done():
             time.sleep(_POLL_INTERVAL_S)
         answer_s = time.perf_counter() - start_s
-        command.result()
+        output = command.result()
         times = {ANSWER: answer_s, DEPLOYED: time.perf_counter() - start_s}
+    print(*(line for line in output.splitlines() if line.startswith("[")), "", sep="\n")
     assert shop.sql(name, "select count(*) from orders") == [str(rows + 1)]
     assert len(shop.fetch(PREVIEW_PORT, uploads - 1)) == _UPLOAD_BYTES
     shop.run(f"skep stack rm shop-{name}")
@@ -61,7 +62,7 @@ def main() -> int:
     rows, uploads = (options.megabytes * 500_000 // size for size in (_ROW_BYTES, _UPLOAD_BYTES))
     with run_staging() as shop:
         fill_staging(shop, rows, uploads)
-        _, *samples = (measure(shop, f"pr-{n}", rows, uploads) for n in range(options.rounds + 1))
+        _, *samples = (measure(shop, "pr-1", rows, uploads) for _ in range(options.rounds + 1))
     results = [
         Result(metric, {"skep": statistics.median(s[metric] for s in samples)}, os.getloadavg()[0])
         for metric in (ANSWER, DEPLOYED)

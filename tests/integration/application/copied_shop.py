@@ -1,4 +1,4 @@
-"""examples/shop as staging, and previews with its data."""
+"""examples/shop as staging, and the preview `pr-1` with its data."""
 
 import shutil
 import tempfile
@@ -14,7 +14,7 @@ from tests.manual.pages import ROOT, example
 
 _ENVIRONMENTS = {
     "staging": {"overlay": "staging.yaml"},
-    "pr-*": {"overlay": ["preview.yaml", "clean.yaml"], "ttl": "1h", "data-from": "staging"},
+    "pr-1": {"overlay": ["preview.yaml", "clean.yaml"], "ttl": "1h", "data-from": "staging"},
 }
 _OVERLAY = """\
 services:
@@ -54,7 +54,7 @@ class CopiedShop(Deployment):
 
 @contextmanager
 def run_staging():
-    """Yield three machines with staging on the first. The previews' data goes to the second."""
+    """Yield three machines with staging on the first. The preview's data goes to the second."""
     with (
         tempfile.TemporaryDirectory(prefix="laptop-") as folder,
         run_machines(laptop := Path(folder)) as machines,
