@@ -38,8 +38,8 @@ class Terminal:
         """Send text as keyboard input."""
         os.write(self._master, text.encode())
 
-    def wait_for(self, text: str, timeout_s: float = 20.0) -> None:
-        """Wait until the command prints `text`, and consume the output up to it."""
+    def wait_for(self, text: str, timeout_s: float = 20.0) -> str:
+        """Wait until the command prints `text`; consume and return the output before it."""
         deadline = time.monotonic() + timeout_s * TIMEOUT_SCALE
         while text not in self.output:
             ready, _, _ = select.select([self._master], [], [], max(0, deadline - time.monotonic()))
@@ -51,7 +51,8 @@ class Terminal:
             except OSError as error:
                 message = f"ended without {text!r}: {self.output!r}"
                 raise AssertionError(message) from error
-        self.output = self.output.split(text, 1)[1]
+        before, _, self.output = self.output.partition(text)
+        return before
 
     def finish(self, timeout_s: float = 20.0) -> int:
         """Wait for the command to exit, and return its exit code."""

@@ -17,6 +17,7 @@ from skep.api.labels.secret_variables import to_variable_value
 from skep.api.types.sealed_secrets import WHOLE_FILE, ResealRequest, SealRequest, SealResponse
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.environments import add_environment_flag
+from skep.client.commands.secrets.prompt import prompt_for_value
 from skep.client.commands.secrets.rotate import read_content
 from skep.client.commands.stacks.files import add_file_flags
 from skep.client.connection.api_client import ApiClient, api_path, connect
@@ -84,8 +85,10 @@ def _seal(args: argparse.Namespace) -> None:
 
 
 def _read_values(args: argparse.Namespace) -> dict[str, bytes]:
-    if args.file is None and sys.stdin.isatty() and not args.dotenv:
-        content = _prompt_for_value()
+    if args.file is None and sys.stdin.isatty():
+        if args.dotenv:
+            raise UsageError("--dotenv needs FILE or a pipe")
+        content = prompt_for_value()
     else:
         content = read_content("-" if args.file is None else args.file, subject="FILE")
     if not content.strip():  # as from a failed command in a pipe
@@ -98,15 +101,6 @@ def _read_values(args: argparse.Namespace) -> dict[str, bytes]:
     except InvalidArgument as error:
         raise InvalidArgument(f"cannot seal the input: {error.message}") from None
     return {WHOLE_FILE: content}
-
-
-def _prompt_for_value() -> bytes:
-    import getpass  # noqa: PLC0415 - rarely needed
-
-    try:
-        return getpass.getpass("Value (one line): ").encode(errors="surrogateescape")
-    except EOFError:
-        return b""
 
 
 def _parse_dotenv(content: bytes) -> dict[str, bytes]:
