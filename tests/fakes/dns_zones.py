@@ -15,7 +15,7 @@ TOKEN = "Token-0f-the-Zone"
 
 def format_zone(options: dict | None = None, **keys: object) -> bytes:
     """Return one `[[zone]]`, by default for WILDCARD."""
-    defaults = {"name": "example.com", "wildcards": [WILDCARD], "provider": "fake", "delay": 0}
+    defaults = {"name": "example.com", "wildcards": [WILDCARD], "provider": "powerdns", "delay": 0}
     tables = {"[[zone]]": defaults | keys, "[zone.options]": options or {"auth_token": TOKEN}}
     return "".join(
         f"{header}\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in table.items())

@@ -9,6 +9,8 @@ import re
 import tomllib
 from base64 import b64decode
 from collections import Counter
+from collections.abc import Set
+from difflib import get_close_matches
 from ipaddress import IPv6Address
 from typing import Annotated, Final
 
@@ -16,6 +18,7 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from manager.gateway.core.dns_providers import PROVIDER_OPTIONS
 from skep.api.env_files import decode_text
 from skep.api.errors import InvalidArgument
 
@@ -31,8 +34,6 @@ _SERVER: Final = re.compile(r"(?:([\w.-]{1,253})|\[([0-9a-f:.]{2,45})\])(?::(\d{
 _KEY: Final = re.compile(r"[a-z_-]{1,20}")
 _TSIG_ALGORITHMS: Final = ("hmac-sha256", "hmac-sha384", "hmac-sha512")
 _RFC2136_OPTIONS: Final = ("server", "key_name", "key_secret")
-# These providers of dns-lexicon run a command, edit a local file, or duplicate rfc2136.
-_REFUSED_PROVIDERS: Final = ("auto", "localzone", "ddns")
 
 
 class DnsZone(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -147,14 +148,25 @@ def _parse_name(text: str, subject: str) -> str:
 
 def _normalize_provider(zone: DnsZone) -> DnsZone:
     provider = zone.provider.strip().lower()
-    if not re.fullmatch(r"[a-z][a-z0-9]{1,19}", provider) or provider in _REFUSED_PROVIDERS:
-        raise ValueError(f"provider must be {RFC2136}, or a DNS service such as cloudflare")
     # The manual of dns-lexicon spells an option both as auth_token and as --auth-token.
     options = {key.lstrip("-").replace("-", "_"): value for key, value in zone.options.items()}
     if provider == RFC2136:
         options["key_algorithm"] = str(options.get("key_algorithm", _TSIG_ALGORITHMS[0])).lower()
         _check_rfc2136_options({key: str(value) for key, value in options.items()})
+    else:
+        _check_provider(provider, options.keys())
     return replace(zone, provider=provider, options=options)
+
+
+def _check_provider(provider: str, option_names: Set[str]) -> None:
+    if provider not in PROVIDER_OPTIONS:
+        names = [RFC2136, *PROVIDER_OPTIONS]
+        similar = get_close_matches(provider, names, n=1, cutoff=0.8)
+        hint = f"did you mean {similar[0]}?" if similar else f"use one of {', '.join(names)}"
+        raise ValueError(f"its provider is not supported: {hint}")
+    known = PROVIDER_OPTIONS[provider].split()
+    if not option_names or not option_names <= set(known):
+        raise ValueError(f"{provider} needs options, and takes only {', '.join(known)}")
 
 
 def _check_rfc2136_options(options: dict[str, str]) -> None:

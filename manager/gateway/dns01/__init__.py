@@ -7,5 +7,5 @@
     provider.py     changes a zone through a provider's API
     propagation.py  asks a zone's name servers for the values
 
-The decisions are in `../core/`: dns_zones.py, wildcards.py and txt_records.py.
+The decisions are in `../core/`: dns_zones.py, dns_providers.py, wildcards.py and txt_records.py.
 """

@@ -8,10 +8,10 @@ repeats it. The library is imported late, because most runs of the worker do not
 
 from __future__ import annotations
 
-import re
 from argparse import ArgumentParser
 from typing import TYPE_CHECKING
 
+from manager.gateway.core.dns_providers import PROVIDER_OPTIONS
 from manager.gateway.core.dns_zones import DnsZone
 from manager.gateway.dns01.request import TxtAction, TxtError, TxtRequest
 
@@ -23,13 +23,10 @@ def call_provider(request: TxtRequest) -> None:
     """Make the changes that the zone still lacks. Errors: TxtError."""
     zone = request.zone
     client = _create_client(zone)
-    options = _list_options(client)
-    if not zone.options.keys() <= set(options):
-        raise TxtError(f"{zone.provider} takes only the options {', '.join(options)}")
     try:
         is_done = (_add if request.action is TxtAction.ADD else _remove)(client, request)
     except Exception as error:  # each provider has its own
-        raise TxtError(_describe_error(error, zone, options)) from None
+        raise TxtError(_describe_error(error, zone)) from None
     if not is_done:
         raise TxtError(f"{zone.provider} did not make the change")
 
@@ -45,18 +42,15 @@ def _create_client(zone: DnsZone) -> Client:
     try:
         client = Client(config)
     except (ProviderNotAvailableError, ImportError):
-        raise TxtError(
-            f"dns-lexicon has no provider {zone.provider}, or the leader lacks its Python packages"
-        ) from None
+        raise TxtError(f"the leader's dns-lexicon lacks the provider {zone.provider}") from None
     # The client has guessed the zone from the public suffix, which is wrong for a subdomain's zone.
     config.add_config_source(DictConfigSource({"domain": zone.name}), 0)
-    return client
-
-
-def _list_options(client: Client) -> list[str]:
-    parser = ArgumentParser(add_help=False)
+    # The library applies the defaults of its manual only on its own command line.
+    parser = ArgumentParser()
     client.provider_class.configure_parser(parser)
-    return [flag.replace("-", "_") for flag in re.findall(r"--([\w-]+)", parser.format_usage())]
+    names = PROVIDER_OPTIONS[zone.provider].split()
+    config.with_dict({zone.provider: {name: parser.get_default(name) for name in names}})
+    return client
 
 
 def _add(client: Client, request: TxtRequest) -> bool:
@@ -86,12 +80,13 @@ def _find_values(client: Client, request: TxtRequest) -> list[str]:
     return [value for value in request.values if any(value in str(r["content"]) for r in records)]
 
 
-def _describe_error(error: Exception, zone: DnsZone, options: list[str]) -> str:
+def _describe_error(error: Exception, zone: DnsZone) -> str:
     import requests
     from lexicon.exceptions import AuthenticationError
 
     provider = zone.provider
-    hint = f"check the zone's name, ttl and options ({', '.join(options)})"
+    options = PROVIDER_OPTIONS[provider].replace(" ", ", ")
+    hint = f"check the zone's name, ttl and options ({options})"
     match error:
         case requests.HTTPError(response=requests.Response(status_code=status)):
             is_outage = status == 429 or status >= 500

@@ -21,7 +21,7 @@ TSIG = {"server": "ns.example.com", "key_name": "skep", "key_secret": "AAAA"}
     [
         ZONE.decode().replace("\n", "\r\n").encode("utf-16"),
         ZONE.decode().encode("utf-8-sig"),
-        format_zone(name="Example.COM.", wildcards=[f" {WILDCARD.upper()}."], provider="Fake"),
+        format_zone(name="Example.COM.", wildcards=[f" {WILDCARD.upper()}."], provider="PowerDNS"),
         format_zone({"--auth-token": TOKEN}),
     ],
 )
@@ -48,7 +48,12 @@ def test_other_spellings_mean_the_same(data):
         (format_zone(wildcards=[f"*.w{n}.example.com" for n in range(21)]), "the limit is 20"),
         (format_zone(delegated_name="other.test"), "outside the zone"),
         (format_zone(name_servers=["ns:70000"]), "HOST:PORT"),
-        (format_zone(provider="auto"), "provider must be"),
+        (format_zone(provider="auto"), "not supported"),
+        (format_zone(provider="route53"), "not supported"),
+        (format_zone(provider=TOKEN), "use one of rfc2136, aliyun"),
+        (format_zone(provider="cloudfare"), "did you mean cloudflare"),
+        (format_zone({TOKEN: "auth_token"}), "takes only auth_token, pdns_server"),
+        (ZONE.partition(b"[zone.options]")[0], "needs options"),
         (format_zone(provider="rfc2136"), "needs the options"),
         (format_zone(TSIG | {"key_secret": TOKEN}, provider="rfc2136"), "not in base64"),
         (format_zone(TSIG | {"key_algorithm": "hmac-md5"}, provider="rfc2136"), "one of"),

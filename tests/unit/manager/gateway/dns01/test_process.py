@@ -196,18 +196,9 @@ async def test_error_repeats_neither_the_url_nor_the_response(status, reason):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("zone", "reason"),
-    [
-        (format_zone(), "has no provider fake"),
-        (format_zone({"token": TOKEN}, provider="powerdns"), "only the options auth_token, pdns_s"),
-        (format_zone(provider="powerdns"), r"options \(auth_token, pdns_server"),
-    ],
-    ids=["provider", "unknown-option", "missing-option"],
-)
-async def test_mistake_in_the_provider_settings_is_explained(zone, reason):
-    with pytest.raises(TxtError, match=reason):
-        await send_txt_request(build_request(zone))
+async def test_missing_option_is_explained():
+    with pytest.raises(TxtError, match=r"options \(auth_token, pdns_server"):
+        await send_txt_request(build_request(format_zone()))
 
 
 @pytest.mark.slow
