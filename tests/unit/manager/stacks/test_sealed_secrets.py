@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
+from msgspec import msgpack
+from msgspec.structs import replace
 
 from manager.secrets.core.versions import MAX_REMOVED_VALUES
 from manager.secrets.kinds import SECRET
@@ -15,11 +17,14 @@ from manager.secrets.rotate import prepare_variable_rotation
 from manager.secrets.sealed.operations import retire_key, rotate_key
 from manager.services.update import roll_back_service
 from manager.stacks.deploy import StackRefused
+from manager.stacks.status import inspect_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.contents import ContentVersion
+from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployState, StackDefaults
-from tests.unit.manager.secrets.sealed.harness import SealedShop
+from tests.unit.manager.secrets.sealed.harness import SealedShop, to_file
 from tests.unit.manager.stacks.harness import BROKEN, service, stack
+from tests.unit.manager.stacks.test_phases import app
 
 
 @pytest.fixture
@@ -163,3 +168,26 @@ def test_revoked_line_returns_by_no_flag_and_in_no_new_stack(shop, target):
 
     with pytest.raises(StackRefused, match="DOOR was revoked"):
         shop.release(lines, stack=target, RestoreSecrets=True)
+
+
+@pytest.mark.parametrize("end", ["success", "failure", "rollback", "replacement"])
+def test_opened_value_is_in_no_response_and_leaves_the_revision_with_its_step(shop, end):
+    def has_value(*objects):
+        return b"sesame" in msgpack.encode(objects)
+
+    shop.deploy(app("v1"))
+    spec = app("v2", db=BROKEN if end == "failure" else "db2")
+    spec = replace(spec, Secrets=[SecretSpec(Name="shop_key")])
+    sealed = [to_file(shop.seal(DOOR="sesame"))]
+
+    responses = shop.plan(spec, SealedSecrets=sealed), shop.start(spec, SealedSecrets=sealed)
+
+    assert has_value(*shop.view.stack_revisions)
+    assert not has_value(*responses, inspect_stack(shop.env, "shop"))
+    if end == "rollback":
+        shop.roll_back()
+    elif end == "replacement":
+        shop.start(app("v3"), Replace=True)
+    shop.settle()
+    assert not has_value(*shop.view.stack_revisions)
+    assert has_value(*shop.view.secrets) == (end == "success")
