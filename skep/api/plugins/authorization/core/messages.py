@@ -35,6 +35,7 @@ from skep.api.types.networks import (
     NetworkDisconnectRequest,
 )
 from skep.api.types.nodes import NodeSpec
+from skep.api.types.promotion import PromotionRequest
 from skep.api.types.sealed_secrets import ResealRequest, SealRequest
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
@@ -84,6 +85,7 @@ BODY_TYPES: Final[dict[str, type]] = {
     "ServiceCreate": ServiceSpec,
     "ServiceUpdate": ServiceSpec,
     "StackDeploy": StackDeployRequest,
+    "StackImagePromote": PromotionRequest,
     "StackPlan": StackDeployRequest,
     "StackReseal": ResealRequest,
     "StackSeal": SealRequest,

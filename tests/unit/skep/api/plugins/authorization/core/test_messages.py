@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from skep.api.access.table import DOCKER_OPERATIONS, find_operation
+from skep.api.access.operation import AccessLevel
+from skep.api.access.table import OPERATIONS, find_operation
 from skep.api.http.bodies import find_json_body
 from skep.api.plugins.authorization.core.messages import (
     BODY_TYPES,
@@ -11,8 +12,19 @@ from skep.api.plugins.authorization.core.messages import (
 )
 from tests.api.test_operations import ROUTERS
 
+# Plugins get these bodies as the client wrote them, so none may have a credential.
+RAW_BODIES = {
+    "AccessPolicyApply", "ClusterRepositoryBackup", "ClusterVolumePrune", "ClusterVolumeRemove",
+    "CompatibilityUpdate", "ConfigPlan", "ConfigRollback", "ConfigRotate", "GrantCreate",
+    "GrantDelete", "NodeCompatibilityUpdate", "NodeDrain", "NodeRecover", "OneOffCreate",
+    "RepositoryCheck", "RepositoryReset", "SecretRevoke", "SecretRollback", "StackBuildPlan",
+    "StackRollback", "StackRollbackPlan", "TokenCreate", "TrustPolicyApply", "UserCreate",
+    "UserUpdate", "VolumeBackup", "VolumeMove", "VolumeRestore", "VolumeSnapshotForget",
+    "VolumeSnapshotHandOver", "VolumeTrial",
+}  # fmt: skip
 
-def test_plugins_get_each_of_dockers_bodies_by_the_type_of_its_route() -> None:
+
+def test_each_body_is_withheld_or_has_the_type_of_its_route_or_has_no_credential() -> None:
     routes = [
         route for router in (*ROUTERS["daemon"], *ROUTERS["manager"]) for route in router.routes
     ]
@@ -22,7 +34,8 @@ def test_plugins_get_each_of_dockers_bodies_by_the_type_of_its_route() -> None:
         if (body := find_json_body(route.endpoint))
         for method in route.methods
     }
-    required = {row.name for row in DOCKER_OPERATIONS} - WITHHELD_REQUESTS | BODY_TYPES.keys()
+    names = {row.name for row in OPERATIONS if row.level is not AccessLevel.PUBLIC}
+    required = names - WITHHELD_REQUESTS - RAW_BODIES | BODY_TYPES.keys()
 
     assert {name: body_types[name] for name in required & body_types.keys()} == BODY_TYPES
 
