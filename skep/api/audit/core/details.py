@@ -184,6 +184,7 @@ def _describe_body(body: object) -> Details:
             details = {"images": list(images), "prune": body.Prune}
             details["restore_secrets"] = bool(body.RestoreSecrets)
             details["accept"] = body.Accept
+            details |= {"data_from": body.DataFrom, "promoted_from": body.PromotedFrom}
         case OneOffRequest():
             details = {"command": [*body.Entrypoint, *body.Cmd], "as": body.User, "slot": body.Slot}
         case StackRollbackRequest():

@@ -6,6 +6,7 @@ from skep.api.access.request import Exchange
 from skep.api.access.table import find_operation
 from skep.api.audit.core.details import extract_details, find_requested_name
 from skep.api.types.runs import OneOffRequest
+from skep.api.types.stacks import StackDeployRequest, StackSpec
 
 
 def test_one_off_task_is_recorded_with_its_command_but_not_its_variables() -> None:
@@ -25,3 +26,12 @@ def test_repeated_argument_is_recorded_with_the_value_that_the_server_takes() ->
     assert extract_details(update, Exchange(query=b"rollback=&rollback=previous")) == {}
     assert find_requested_name(create, Exchange(query=b"name=a&name=b")) == "a"
     assert find_requested_name(build, Exchange(query=b"t=a&t=&t=b")) == "a,b"
+
+
+def test_deploy_is_recorded_with_the_sources_of_its_data_and_images() -> None:
+    operation, _ = find_operation("POST", "/stacks/copy/deploy")
+    body = StackDeployRequest(Spec=StackSpec(Name="copy"), DataFrom="shop", PromotedFrom="staging")
+
+    details = extract_details(operation, Exchange(body=body))
+
+    assert details == {"data_from": "shop", "promoted_from": "staging"}
