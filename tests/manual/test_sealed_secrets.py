@@ -84,7 +84,7 @@ def test_checkout_deploys_without_plain_values(swarm):
 
     case.answers.append(run(example("sealed-secrets.md", "seal")))
     run("rm url.txt production.env; cp -r production old")
-    case.answers.append(run(example("sealed-secrets.md", "keys")))
+    case.answers.append(run(example("sealed-secrets.md", "keys", {"retire-key": "retire-key -y"})))
 
     assert "has no changes" in run("skep deploy --env production")
     assert run(f"skep exec --environment production web {READ}").endswith(VALUES)
@@ -110,7 +110,7 @@ def test_deployer_of_previews_seals_for_its_pattern_alone(swarm):
     assert "not for blog-pr-7" in run(as_ci + "cp production/* preview; skep plan --env pr-7", 1)
     run("skep secret rotate-key; skep secret reseal --env production")
     audit = run(
-        "skep secret retire-key $(skep secret keys -q | sed -n 2p); skep audit --format json"
+        "skep secret retire-key -y $(skep secret keys -q | sed -n 2p); skep audit --format json"
     )
     assert "blog-pr-*_settings" in audit
     run(example("swarm.md", "backup"))

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from skep.api.sealed_values import has_sealed_value
 from skep.api.types.sealed_secrets import SealedSecret
 from skep.client.compose.core.namespace import Namespace
-from skep.client.compose.core.report import Report
+from skep.client.compose.core.report import ComposeError, Report
 from skep.client.compose.core.sealed_files import parse_sealed_file
 from skep.client.compose.core.values import Section
 from skep.client.compose.files import Files, decode_text
@@ -22,7 +22,13 @@ def select_sealed_secrets(model: Section) -> dict[str, Section]:
 def read_sealed_secret(files: Files, name: str, key: str, definition: Section) -> SealedSecret:
     """Read the sealed file of the secret with the full name `name`. Errors: ComposeError."""
     path = definition["sealed"]
-    file, content = files.describe(path), files.read_bytes(path, definition.locate("sealed"))
+    try:
+        file, content = files.describe(path), files.read_bytes(path, definition.locate("sealed"))
+    except ComposeError as error:
+        if not isinstance(error.__cause__, FileNotFoundError):
+            raise
+        hint = f"create it with `skep secret seal {key}`, for this environment or its pattern"
+        raise ComposeError(f"{error.message}: {hint}") from error
     lines = parse_sealed_file(decode_text(content, file), file)
     return SealedSecret(Name=name, Key=key, File=file, Lines=lines)
 
@@ -45,10 +51,11 @@ def _check_plain_variables(variables: Section, keys: Mapping[str, str], report: 
     for name, value in variables.items():
         location = variables.locate(name)
         for unset in sorted(keys.keys() & report.unset_variables.get(location, ())):
+            first_step = "" if name == unset else f"seal {name} itself, "
             report.reject(
                 location,
-                f"the variable {unset} is sealed, so it cannot fill in this file: remove the "
-                f"entry, and give the service `env_file: {{secret: {keys[unset]}}}`",
+                f"the variable {unset} is sealed, so it cannot fill in this file: {first_step}"
+                f"remove the entry, and give the service `env_file: {{secret: {keys[unset]}}}`",
             )
         if value and has_sealed_value(value.encode(errors="replace")):
             report.reject(

@@ -29,7 +29,9 @@ def get_opening_key(view: View, key_id: str) -> SealingKey:
             "the value again"
         )
     if key.state is SealingKeyState.RETIRED:
-        raise InvalidArgument(f"the key {key_id} is retired: update the file, or seal a new value")
+        raise InvalidArgument(
+            f"the key {key_id} is retired: merge the resealed file, or seal the value again"
+        )
     return key
 
 

@@ -6,14 +6,19 @@ import argparse
 from collections.abc import Sequence
 from functools import partial
 
+from skep.api.errors import SkepError
 from skep.api.types.sealed_secrets import SealingKeyStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import api_path, connect
 from skep.client.output.formats import add_format_flags, print_listing
-from skep.client.output.terminal import print_warning
+from skep.client.output.terminal import ask, can_ask, print_warning
 from skep.client.times import format_time
 
 _HEADINGS = ("ID", "STATE", "CREATED")
+_RETIREMENT_WARNING = (
+    "lines with this key will never open again. Reseal each environment and pattern first, and "
+    "merge the files into open branches; `git grep {key}` finds the remaining lines"
+)
 
 
 def _print_keys(args: argparse.Namespace, keys: Sequence[SealingKeyStatus]) -> None:
@@ -31,10 +36,15 @@ def _rotate(args: argparse.Namespace) -> None:
 
 def _add_retire_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("key", metavar="ID", help="the whole id, from `skep secret keys`")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     add_format_flags(parser)
 
 
 def _retire(args: argparse.Namespace) -> None:
+    if not args.yes:
+        print_warning(_RETIREMENT_WARNING.format(key=args.key))
+        if not (can_ask() and ask("Erase the key?")):
+            raise SkepError("the key was not erased: confirm the question, or add --yes")
     path = api_path("cluster", "sealing-keys", args.key, "retire")
     _print_keys(args, connect(args).post(path, list[SealingKeyStatus]))
     print_warning("a leaked key still opens the lines in Git's history: replace their values")

@@ -56,6 +56,11 @@ def test_bad_line_is_named_by_its_number_alone(folder, line, reason):
     assert "hunter2" not in error.value.message
 
 
+def test_missing_file_names_the_command_that_writes_it(folder):
+    with pytest.raises(ComposeError, match="skep secret seal app"):
+        folder.load(compose_file("secrets: [app]") + SECRETS)
+
+
 def test_file_without_values_is_refused(folder):
     with pytest.raises(ComposeError, match="has no value"):
         load(folder, "# nothing\n")
@@ -65,7 +70,7 @@ def test_file_without_values_is_refused(folder):
     ("keys", "reason"),
     [
         ("env_file: app.sealed", "never opened"),
-        ("environment: {KEY: '${A}'}", "A is sealed"),
+        ("environment: {KEY: '${A}'}", "A is sealed.* seal KEY itself"),
         ("environment: ['KEY=${A:-dev}']", "A is sealed"),
     ],
 )

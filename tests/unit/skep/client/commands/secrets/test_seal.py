@@ -97,3 +97,9 @@ def test_resealing_changes_no_file_unless_all_open():
     responses = [VERSION, (200, {"Values": {"": NEW}}), (400, {"message": "it is retired"})]
 
     assert (run_scripted(responses, "secret", "reseal"), SEALED.read_text()) == (1, OLD)
+
+
+def test_key_is_retired_only_after_a_confirmation(capsys):
+    assert run_scripted([], "secret", "retire-key", "0123456789ab") == 1
+    assert "git grep 0123456789ab" in capsys.readouterr().err
+    assert run_scripted([(200, [])], "secret", "retire-key", "--yes", "0123456789ab") == 0
