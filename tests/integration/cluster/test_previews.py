@@ -33,7 +33,7 @@ services:
       update_config: {monitor: 1s}
       labels: {skep.http.host: "${SKEP_ENV}.example.com", skep.http.port: "80"}
 secrets:
-  key: {environment: HOME}
+  key: {command: "echo ${SKEP_ENV}"}
 volumes:
   rows:
 """
