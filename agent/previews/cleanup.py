@@ -30,8 +30,8 @@ class NodeData(Protocol):
     async def spare_volume(self, volume: VolumeRecord) -> None:
         """Take the preview's id off a volume."""
 
-    def release_images(self, repositories: Sequence[str]) -> None:
-        """Let the unneeded images of these repositories be removed soon."""
+    async def release_builds(self, repositories: Sequence[str]) -> None:
+        """Delete these repositories' build contexts, and soon their unneeded images."""
 
 
 async def delete_preview_data(
@@ -56,5 +56,5 @@ async def delete_preview_data(
             await data.delete_volume(volume)
         else:
             await data.spare_volume(volume)
-    data.release_images(step.Repositories)
+    await data.release_builds(step.Repositories)
     return sorted(undecided)

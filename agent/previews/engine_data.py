@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from agent.images.cleanup.collector import ImageCollector
 from agent.kept_logs.keeper import TaskLogKeeper
+from engine.builder.cache.directories import CacheDirectories
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove as remove_container
 from engine.volumes.create import remove_label
@@ -24,6 +25,7 @@ class EngineData:
     containers: ContainersEnv
     logs: TaskLogKeeper
     images: ImageCollector
+    cache_dirs: CacheDirectories
 
     async def remove_containers(self, stack: str, preview_id: str) -> None:
         """Remove the containers whose tasks the node has lost, as in a power cut, and all logs."""
@@ -55,6 +57,7 @@ class EngineData:
         """Take the preview's id off a volume."""
         await remove_label(self.containers.volumes, volume.name, PREVIEW_LABEL)
 
-    def release_images(self, repositories: Sequence[str]) -> None:
-        """Let the unneeded images of these repositories be removed soon."""
+    async def release_builds(self, repositories: Sequence[str]) -> None:
+        """Delete these repositories' build contexts, and soon their unneeded images."""
         self.images.release(repositories)
+        await self.cache_dirs.drop_deploy_copies(repositories)

@@ -26,7 +26,8 @@ def add_step(context: NodeContext, data: NodeData) -> Hooks:
 
 def _create(context: NodeContext) -> Hooks:
     logs, images = context.get(TaskLogKeeper), context.get(ImageCollector)
-    return add_step(context, EngineData(context.engine.containers, logs, images))
+    engine = context.engine
+    return add_step(context, EngineData(engine.containers, logs, images, engine.build.cache_dirs))
 
 
 FEATURE: Final = NodeFeature(_create)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import suppress
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -20,6 +21,7 @@ from manager.previews.core.members import (
 )
 from manager.previews.core.progress import explain_activity, list_data_nodes
 from manager.secrets.core.versions import remove_version
+from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
 from manager.state.core.transaction import Transaction
@@ -129,12 +131,13 @@ def _remove_unused_secrets_and_configs(
 ) -> bool:
     """Remove each with all its versions, unless one is in use; return whether any is removed."""
     members = list_secrets_and_configs(tx, stack)
-    keys = [(kind.table.kind, get_original_name(version)) for kind, version in members]
+    keys = [(table.kind, get_original_name(version)) for table, version in members]
     for key in sorted({*keys} - references):
         versions = [member for member, other in zip(members, keys, strict=True) if other == key]
         with suppress(SkepError), tx.savepoint():
-            for kind, version in versions:
+            for table, version in versions:
+                kind: SecretOrConfigKind[Any] = SECRET if table is SECRET.table else CONFIG
                 check_unused(tx, kind, version, list_referring_revisions(tx, {version.id}))
-                remove_version(tx, kind.table, version)
+                remove_version(tx, table, version)
                 check_ca_references(tx, version.spec.Name)
     return len(list_secrets_and_configs(tx, stack)) < len(members)

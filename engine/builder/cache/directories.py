@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 import msgspec
 from msgspec.structs import replace
@@ -36,7 +37,7 @@ class CacheDirectories:
         self._unmeasured: set[str] = set()
         self._measured_ns = 0
         self._released = asyncio.Condition()
-        self._locks: dict[str, asyncio.Lock] = {}
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def load(self) -> None:
         """Read the records; delete orphaned directories, and records without a directory."""
@@ -100,6 +101,13 @@ class CacheDirectories:
         """Yield the cached copy of a client's local directory, for this build's exclusive use."""
         return self.lease(LOCAL_COPY_PREFIX + key, "private", FilePermissions())
 
+    async def drop_deploy_copies(self, repositories: Collection[str]) -> None:
+        """Delete the copies of the contexts from which deploys have built these repositories."""
+        suffixes = tuple(f"\0{repository}" for repository in repositories)
+        for record in self.all():
+            if record.cache_id.startswith(LOCAL_COPY_PREFIX) and record.cache_id.endswith(suffixes):
+                await self.invalidate(record.cache_id)
+
     async def invalidate(self, cache_id: str) -> None:
         """Stop leasing the directories of a cache ID, and delete each after its last use."""
         names = [record.name for record in self._find_by_id(cache_id)]
@@ -114,6 +122,7 @@ class CacheDirectories:
         for name in names:
             self._dirs.pop(name, None)
             self._invalidated.discard(name)
+            self._unmeasured.discard(name)
             await self._disk.remove_cache_dir(name)
 
     async def _acquire(
@@ -173,7 +182,7 @@ class CacheDirectories:
         return name
 
     async def _release(self, name: str) -> None:
-        self._ref_counts[name] -= 1
+        self._ref_counts -= Counter([name])
         self._exclusive.discard(name)
         if name in self._invalidated and not self.is_in_use(name):
             await self.drop([name])

@@ -89,8 +89,8 @@ class DnsDirectory:
         self.drop(container_id)
         self._entries[container_id] = entries
         for network_id, entry in entries.items():
-            names = self._names.setdefault(network_id, {})
             for name in entry.names:
+                names = self._names.setdefault(network_id, {})
                 names.setdefault(name.lower(), {})[container_id] = entry
             if entry.names and entry.has_ptr_record:
                 addresses = self._addresses.setdefault(network_id, {})
@@ -102,7 +102,7 @@ class DnsDirectory:
         self.on_change()
         self._restored_keys.discard(container_id)
         for network_id, entry in self._entries.pop(container_id, {}).items():
-            names = self._names[network_id]
+            names = self._names.get(network_id, {})
             for name in {name.lower() for name in entry.names}:
                 del names[name][container_id]
                 if not names[name]:
@@ -111,6 +111,9 @@ class DnsDirectory:
             for address in _iter_addresses(entry) if entry.has_ptr_record else ():
                 if entry.names and addresses.get(address) == entry.names[0]:
                     del addresses[address]
+            if not names:  # the network may be gone for good
+                self._names.pop(network_id, None)
+                self._addresses.pop(network_id, None)
 
     def get_entries(self) -> dict[str, dict[str, DnsEntry]]:
         """Return all entries by key and network id. Do not mutate or retain the result."""

@@ -23,9 +23,9 @@ def list_adoption_errors(tx: Transaction, stack: StackSpec) -> list[str]:
     errors = [*_iter_volume_errors(tx, stack)]
     if find_preview(tx, stack.Name) is None:
         errors += [
-            f"{kind.table.kind} {get_original_name(version)}: it is left from an earlier stack of "
+            f"{table.kind} {get_original_name(version)}: it is left from an earlier stack of "
             "this name: remove it, or give the preview another name"
-            for kind, version in list_secrets_and_configs(tx, stack.Name)
+            for table, version in list_secrets_and_configs(tx, stack.Name)
         ]
     return [*dict.fromkeys(errors)]
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, TypeAlias, TypeVar
 
-from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.state.core.query import Rows, View
+from manager.state.core.table_types import Table
+from manager.state.core.tables import CONFIGS, SECRETS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
@@ -30,13 +31,11 @@ def list_members(rows: Rows[_MemberT], stack: str) -> list[_MemberT]:
     return [item for item in labelled if get_owner(item) == stack]
 
 
-def list_secrets_and_configs(
-    state: State, stack: str
-) -> list[tuple[SecretOrConfigKind[Any], Secret | Config]]:
-    """Return all versions of a stack's secrets and configs, each with its kind."""
+def list_secrets_and_configs(state: State, stack: str) -> list[tuple[Table[Any], Secret | Config]]:
+    """Return all versions of a stack's secrets and configs, each with its table."""
     return [
-        *((SECRET, secret) for secret in list_members(state.secrets, stack)),
-        *((CONFIG, config) for config in list_members(state.configs, stack)),
+        *((SECRETS, secret) for secret in list_members(state.secrets, stack)),
+        *((CONFIGS, config) for config in list_members(state.configs, stack)),
     ]
 
 

@@ -38,7 +38,7 @@ def list_data_nodes(state: State, preview: Preview) -> list[Node]:
 
 
 def explain_activity(state: State, stack: str) -> str:
-    """Return what may still write a preview's data on a node that is up; "" if nothing does."""
+    """Return what may still use a preview's data on a node that is up; "" if nothing does."""
     if any(not service.is_removed for service in list_members(state.services, stack)):
         return "its services are being removed"
     node_ids = {task.node_id for task in list_tasks(state, stack)}
@@ -48,7 +48,9 @@ def explain_activity(state: State, stack: str) -> str:
         nodes = (state.nodes.get(cleanup.node_id) for cleanup in operation.cleanups)
         if operation.is_active or any(map(is_up, nodes)):
             return f"the {operation.title} has not ended"
-    return ""
+    origins = (other.origin for other in state.volume_operations if other.is_active)
+    is_read = any(origin and origin.stack == stack and not origin.time_ns for origin in origins)
+    return "another stack is copying its data" if is_read else ""
 
 
 def describe_removal(view: View, stack: str) -> PreviewRemoval:
@@ -61,8 +63,8 @@ def describe_removal(view: View, stack: str) -> PreviewRemoval:
         *(f"volume {c.name}" for c in copies if preview is None or c.preview_id == preview.id),
         *(f"network {network.spec.Name}" for network in list_members(view.networks, stack)),
         *(
-            f"{kind.table.kind} {get_original_name(version)}"
-            for kind, version in list_secrets_and_configs(view, stack)
+            f"{table.kind} {get_original_name(version)}"
+            for table, version in list_secrets_and_configs(view, stack)
         ),
     }
     return PreviewRemoval(

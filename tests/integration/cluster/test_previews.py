@@ -44,6 +44,7 @@ SCOPE = AccessScope(
     Managers=True,
 )
 POLICY = AccessPolicy(Scopes=[SCOPE], Grants=[Grant(User="ci", Role="deployer", Scope="previews")])
+METRICS = "http://localhost/cluster/stats/metrics"
 NODE_LISTS = ("/containers/json?all=1", "/volumes", "/networks", "/skep/images")
 CLUSTER_LISTS = (
     *("/stacks", "/services", "/tasks", "/secrets", "/cluster/claims", "/cluster/volumes"),
@@ -156,3 +157,7 @@ def test_fifty_expired_previews_leave_nothing(swarm, deployer):
     assert_nothing_left(swarm, "shop-pr-")
     assert list_volumes(*swarm) == set()
     assert [len(host.get("/skep/images")) for host in swarm] == [1, 1]
+    assert not any(host.get("/system/df?type=build-cache").get("BuildCache") for host in swarm)
+    assert "shop-pr-" not in shell.run(
+        swarm[0], f"curl -sSf --unix-socket /run/skep.sock {METRICS}"
+    )

@@ -9,6 +9,7 @@ from manager.upgrades import feature as upgrades
 from skep.api.compatibility import CompatibilityLevel
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.previews import PREVIEW, build_request
 from tests.sim.cluster.test_readiness import DATABASE, build_service, deploy, is_served
 
 REFUSAL = "409 .*{}.* need a newer version of Skep on all managers"
@@ -29,6 +30,8 @@ async def test_features_of_schema_5_are_refused(cluster):
     for label, value in (("skep.same-node", "true"), ("skep.readiness", "answer")):
         with pytest.raises(ApiError, match=REFUSAL.format(label)):
             await deploy(cluster, defaults="0.4.0", labels={label: value})
+    with pytest.raises(ApiError, match=REFUSAL.format("environments")):
+        await cluster.request("POST", f"/stacks/{PREVIEW}/deploy", build_request(PREVIEW, 60))
     with pytest.raises(ApiError, match=REFUSAL.format("defaults of 0.5.0")):
         await deploy(cluster)
 

@@ -169,3 +169,12 @@ def test_link_alias_is_known_only_on_its_network() -> None:
 
     assert directory.find(view, "sql") == []
     assert [entry.ipv4 for entry in directory.find(view, "db")] == ["10.0.1.2"]
+
+
+def test_directory_keeps_nothing_of_a_network_without_entries() -> None:
+    directory = DnsDirectory()
+    directory.put("web", {"gone": DnsEntry(("web",), "10.0.0.2")})
+
+    directory.drop("web")
+
+    assert "gone" not in repr(vars(directory))
