@@ -6,22 +6,26 @@ import argparse
 from contextlib import suppress
 
 from skep.api.errors import NotFound, SkepError
+from skep.api.stack_patterns import matches_stack
 from skep.api.types.stacks import StackStatus
 from skep.client.command import Command, UsageError
 from skep.client.commands.monitoring import status as cluster_status
-from skep.client.commands.project.environments import get_environment_name
+from skep.client.commands.project.environments import find_environments, get_environment_name
 from skep.client.commands.project.lookup import (
     fetch_stack,
     find_implied_project,
+    find_project,
     suggest_daily_verbs,
 )
 from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.stacks import show
 from skep.client.connection.api_client import (
     DEFAULT_TIMEOUT_S,
+    ApiClient,
     limit_request_timeout,
     share_connection,
 )
+from skep.client.core.environments import SelectionError
 from skep.client.core.project import ProjectOutline
 from skep.client.output.terminal import is_terminal, print_lines, print_warning
 
@@ -57,6 +61,8 @@ def _show_status(args: argparse.Namespace) -> int | None:
     is_interactive = is_terminal() and not args.quiet and not args.format
     project = find_implied_project(args) if is_interactive or get_environment_name(args) else None
     stack = _fetch_project_stack(args, project) if project and is_interactive else None
+    if is_interactive and project is None:
+        _print_environments(args)
     if stack is None:
         return cluster_status.STATUS.run(args)
     with suggest_daily_verbs(stack.Name, {service.Name for service in stack.Services}, args):
@@ -66,16 +72,31 @@ def _show_status(args: argparse.Namespace) -> int | None:
 
 def _fetch_project_stack(args: argparse.Namespace, project: ProjectOutline) -> StackStatus | None:
     api = share_connection(args)
-    may_prompt = api.endpoint.scheme == "ssh"
-    with (
-        suppress(SkepError),
-        limit_request_timeout(DEFAULT_TIMEOUT_S if may_prompt else _STACK_TIMEOUT_S),
-    ):
+    with suppress(SkepError), limit_request_timeout(_get_timeout_s(api)):
         try:
             return fetch_stack(api, project)
         except NotFound as error:
             print_warning(error.message)
     return None
+
+
+def _print_environments(args: argparse.Namespace) -> None:
+    """List the project's environments in this cluster, if the command line selects none."""
+    with suppress(SkepError):
+        try:
+            find_project(args, may_read_pipes=False)
+        except SelectionError:
+            declared, api = find_environments(args).declared, share_connection(args)
+            with limit_request_timeout(_get_timeout_s(api)):
+                stacks = api.get("/stacks", list[StackStatus])
+            if own := [s for s in stacks if any(matches_stack(e.stack, s.Name) for e in declared)]:
+                show.print_stacks(args, own)
+                print_lines([""])
+
+
+def _get_timeout_s(api: ApiClient) -> float:
+    may_prompt = api.endpoint.scheme == "ssh"
+    return DEFAULT_TIMEOUT_S if may_prompt else _STACK_TIMEOUT_S
 
 
 STATUS = Command(

@@ -39,7 +39,11 @@ def add_stack_argument(parser: argparse.ArgumentParser) -> None:
 
 
 def _list_stacks(args: argparse.Namespace) -> None:
-    stacks = connect(args).get("/stacks", list[StackStatus])
+    print_stacks(args, connect(args).get("/stacks", list[StackStatus]))
+
+
+def print_stacks(args: argparse.Namespace, stacks: Sequence[StackStatus]) -> None:
+    """Print the table of `skep stack ls`."""
     headings = ("NAME", "SERVICES", "TASKS", "REVISION", "STATE", "CREATED", "BY")
     if any(stack.Environment for stack in stacks):
         print_listing(

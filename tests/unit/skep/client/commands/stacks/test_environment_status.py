@@ -2,6 +2,8 @@
 
 import json
 import re
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -58,3 +60,17 @@ def test_environment_follows_the_result(daemon, capsys, command):
 
     assert main([*command, "--stack=shop"]) == 0
     assert f"is deployed.\n{LINES}" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("is_terminal", "names"), [(True, ["NAME", "shop-pr-12"]), (False, [])])
+def test_status_on_a_terminal_lists_the_projects_environments(
+    daemon, capsys, monkeypatch, is_terminal, names
+):
+    Path("compose.yaml").write_text("{name: shop, x-skep: {environments: {pr-*: {}}}}")
+    daemon.responses["/stacks"] = [BLOG, BLOG | {"Name": "shop-pr-12", "Environment": ENVIRONMENT}]
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
+    monkeypatch.setenv("TERM", "xterm")
+
+    main(["status"])
+
+    assert re.findall(r"^\S+", capsys.readouterr().out, re.MULTILINE) == names
