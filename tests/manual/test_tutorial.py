@@ -159,5 +159,9 @@ def test_tutorial_keeps_the_orders_and_prints_what_its_pages_show(tmp_path: Path
     assert [output for _, output in checks] == [step.output for step, _ in checks]
     differences = [list_differences(_PAGES, step.commands, output) for step, output in blocks]
     assert [line for lines in differences for line in lines] == []
-    alarms = re.findall("^(?:Warning|Hazard)[^:]*:[^:]*", session, re.MULTILINE)
-    assert alarms == ["Hazard (downtime): service shop_db"]  # the page on the lost node names it
+    alarms = re.findall("^(?:Warning|Hazard)[^:]*:[^:,]*", session, re.MULTILINE)
+    assert alarms == [  # the pages explain these
+        "Hazard (downtime): service shop_db",
+        "Warning: the cluster has created its first sealing key",
+        "Warning: service db keeps its own image",
+    ]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -30,7 +31,7 @@ from skep.api.types.stacks import (
 from skep.client.commands.stacks.environment_status import fetch_deployed_stack
 from skep.client.commands.stacks.format import format_changes, format_plan
 from skep.client.compose.core.private_values import PrivateValues, contains_any, hide_values
-from skep.client.connection.api_client import ApiClient
+from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.exit_codes import ExitCode
 from skep.client.output.markdown import format_code, format_code_block, format_link
 from skep.client.times import format_time
@@ -54,6 +55,8 @@ _HEADLINES_BY_STATE: Final = {
 class CommentDraft:
     """The facts that a command has learned so far. It is `args.comment`."""
 
+    verb: str
+    path: Path | None
     api: ApiClient | None = None
     request: StackDeployRequest | None = None
     private: PrivateValues = field(default_factory=PrivateValues)
@@ -64,6 +67,17 @@ class CommentDraft:
     ) -> None:
         """Record the request, once the files are loaded."""
         self.api, self.request, self.private = api, request, private
+        self.write(ExitCode.UNKNOWN)
+
+    def write(self, exit_code: int, status: StackStatus | None = None) -> None:
+        """Write the comment, if --markdown names a file. Errors: SkepError."""
+        if self.path is None:
+            return
+        text = "\n\n".join(filter(None, _format_comment(self, exit_code, status)))
+        try:
+            self.path.write_bytes(f"{text}\n".encode())
+        except OSError as error:
+            raise SkepError(f"cannot write {self.path} for --markdown: {error.strerror}") from error
 
 
 def add_markdown_flag(parser: argparse.ArgumentParser) -> None:
@@ -82,20 +96,20 @@ def with_comment(verb: str, run: _Run) -> _Run:
     def run_with_comment(args: argparse.Namespace) -> int | None:
         if "comment" in args:  # a daily verb wraps its long form
             return run(args)
-        args.comment = draft = CommentDraft()
-        if args.markdown is None:
+        args.comment = draft = CommentDraft(verb, args.markdown)
+        if draft.path is None:
             return run(args)
         # A bad path fails before any change, and a killed command leaves no earlier success.
-        _write(args.markdown, _format_comment(verb, draft, ExitCode.UNKNOWN))
+        draft.write(ExitCode.UNKNOWN)
         try:
             exit_code = run(args) or ExitCode.OK
         except SkepError:
-            has_started = isinstance(draft.result, StackDeployResponse)
-            exit_code = ExitCode.UNKNOWN if has_started else ExitCode.FAILED
-            _write(args.markdown, _format_comment(verb, draft, exit_code))
+            if isinstance(draft.result, StackDeployResponse):
+                draft.write(ExitCode.UNKNOWN)
+            else:
+                _write_refusal(draft)
             raise
-        status = None if exit_code == ExitCode.UNKNOWN else _fetch_status(draft)
-        _write(args.markdown, _format_comment(verb, draft, exit_code, status))
+        draft.write(exit_code, None if exit_code == ExitCode.UNKNOWN else _fetch_status(draft))
         return exit_code
 
     return run_with_comment
@@ -107,24 +121,31 @@ def _fetch_status(draft: CommentDraft) -> StackStatus | None:
     return None
 
 
-def _write(path: Path, blocks: Iterator[str]) -> None:
-    try:
-        path.write_bytes(("\n\n".join(filter(None, blocks)) + "\n").encode())
-    except OSError as error:
-        raise SkepError(f"cannot write {path} for --markdown: {error.strerror}") from error
+def _write_refusal(draft: CommentDraft) -> None:
+    """Write a failure before the start, with the plan and the address of the earlier release."""
+    status = None
+    if draft.api and draft.request:
+        path = api_path("stacks", draft.request.Spec.Name)
+        with suppress(SkepError):  # the command reports its own error
+            draft.result = draft.result or draft.api.post(
+                f"{path}/plan", StackPlan, body=draft.request
+            )
+        with suppress(SkepError):
+            status = replace(draft.api.get(path, StackStatus), Revision=None, FailedTasks=[])
+    draft.write(ExitCode.FAILED, status)
 
 
 def _format_comment(
-    verb: str, draft: CommentDraft, exit_code: int, status: StackStatus | None = None
+    draft: CommentDraft, exit_code: int, status: StackStatus | None
 ) -> Iterator[str]:
     """Yield the blocks of a comment."""
     request, result = draft.request, draft.result
     subject = f": {format_code((request.Environment or request.Spec).Name)}" if request else ""
-    yield f"### {_choose_headline(verb, exit_code, status)}{subject}"
+    yield f"### {_choose_headline(draft.verb, exit_code, status)}{subject}"
     if exit_code not in _SUCCESSES:
-        yield "See the job's log for the reason."
+        yield from _describe_failure(draft, exit_code)
     if request:
-        hosts = _list_hosts(request) if isinstance(result, StackPlan) and not result.Errors else []
+        hosts = _list_hosts(request) if draft.verb == "plan" and exit_code in _SUCCESSES else []
         yield "\n".join(f"- {fact}" for fact in _list_facts(request, hosts, status))
     if result is None:
         return
@@ -137,6 +158,16 @@ def _format_comment(
         yield format_code_block(lines, "diff", _MAX_CHANGE_BYTES)
     elif exit_code in _SUCCESSES:
         yield "No changes."
+
+
+def _describe_failure(draft: CommentDraft, exit_code: int) -> Iterator[str]:
+    yield "See the job's log for the reason."
+    if draft.verb != "deploy":
+        return
+    if exit_code in (ExitCode.UNKNOWN, ExitCode.TIMED_OUT):
+        yield "If the deploy has started, it continues in the cluster."
+    elif draft.request and not isinstance(draft.result, StackDeployResponse):
+        yield "Its build failed, or it was refused. Any earlier release keeps running."
 
 
 def _choose_headline(verb: str, exit_code: int, status: StackStatus | None) -> str:

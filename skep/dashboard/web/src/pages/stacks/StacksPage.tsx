@@ -37,11 +37,6 @@ export function StacksPage() {
               title: "State",
               cell: (stack) => <StackBadge stack={stack} getHealth={getHealth} />,
             },
-            hasEnvironments && {
-              title: "Environment",
-              kind: "text",
-              cell: ({ Environment }) => Environment && <EnvironmentCell of={Environment} />,
-            },
             { title: "Tasks", cell: (stack) => <TaskMeter of={stack} /> },
             { title: "Services", kind: "number", cell: ({ Services }) => formatNumber(Services) },
             { title: "Stack revision", kind: "number", cell: ({ Revision }) => Revision?.Number },
@@ -50,6 +45,11 @@ export function StacksPage() {
               cell: ({ Revision }) => Revision && <RelativeTime time={Revision.CreatedAt} />,
             },
             { title: "Author", cell: ({ Revision }) => Revision?.Author },
+            hasEnvironments && {
+              title: "Environment",
+              kind: "text",
+              cell: ({ Environment }) => Environment && <EnvironmentCell of={Environment} />,
+            },
           ]}
         />
       </Card>

@@ -112,7 +112,23 @@ def test_result_is_unknown_while_the_command_runs(daemon):
 
     comments = [run("deploy", exit_code=5), seen[0]]
 
-    assert all(text.startswith("### The result of the deploy is unknown") for text in comments)
+    assert all(
+        text.startswith("### The result of the deploy is unknown: `shop`") for text in comments
+    )
+
+
+def test_refused_deploy_has_its_hazard_and_the_address_of_the_earlier_release(daemon):
+    del daemon.responses["/stacks/shop/deploy"]
+    daemon.responses["/stacks/shop"] = status("rolled_back")[1] | {"Environment": ENVIRONMENT}
+    daemon.responses["/stacks/shop/plan"] = PLAN | {
+        "Hazards": [hazard("m") | {"Name": "data:db:1"}]
+    }
+
+    comment = run("deploy", exit_code=1)
+
+    assert comment.startswith("### The deploy failed: `shop`")
+    assert "keeps running.\n\n- Address: <https://pr-12.test>" in comment
+    assert "data:db:1: service shop_db: m" in comment
 
 
 def test_bad_path_stops_the_deploy_before_any_request(daemon, capsys):
