@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
@@ -180,6 +181,7 @@ def _count_tasks(view: View, service: Service) -> tuple[int, int]:
 def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
     """Return a revision in its API form."""
     step = revision.step or next(iter(revision.next_steps), None)
+    is_in_data_phase = step is not None and step.phase is DeployPhase.DATA
     return StackHistoryEntry(
         Number=revision.number,
         State=revision.state,
@@ -197,8 +199,8 @@ def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
             for name, saved in revision.snapshot.services.items()
             if (container := saved.spec.TaskTemplate.ContainerSpec)
         },
-        # Clients before 0.5.0 could list no stack while one has a phase that they do not know.
-        Phase=None if step is None or step.phase is DeployPhase.DATA else step.phase,
+        IsInDataPhase=is_in_data_phase or UNSET,
+        Phase=None if step is None or is_in_data_phase else step.phase,
         Watch=None if revision.watch is None else _to_watch_status(revision.watch),
     )
 

@@ -225,7 +225,7 @@ class DeployPhase(StrEnum):
     BACKUPS = "backups"
     """The volumes with the label `skep.backup.on-deploy` are backed up."""
     DATA = "data"
-    """The new volumes get a copy of another stack's data. Only a plan names this phase."""
+    """The new volumes get a copy of another stack's data."""
     DEPENDENCIES = "dependencies"
     """The services that the next jobs depend on are created or updated."""
     JOBS = "jobs"
@@ -380,6 +380,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Commit: for a rollback, the commit of the restored revision.
     Images: each service's image; empty if the deploy failed.
     Phase: the phase that the deploy is in, or ended in; null for a single-phase deploy.
+    IsInDataPhase: stands for the Phase `data`, which clients before 0.5.0 cannot read.
     Watch: the watch period; null if there is none, or if the deploy has not succeeded.
     """
 
@@ -397,6 +398,12 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Phase: DeployPhase | None = None
     Watch: WatchStatus | None = None
     Defaults: StackDefaults | None = None
+    IsInDataPhase: bool | UnsetType = UNSET
+
+    @property
+    def phase(self) -> DeployPhase | None:
+        """The phase that the deploy is in, or ended in."""
+        return DeployPhase.DATA if self.IsInDataPhase else self.Phase
 
 
 class FailedTask(Struct, frozen=True, kw_only=True):

@@ -53,7 +53,7 @@ class DeployTracker:
     def update(self, status: StackStatus, elapsed_s: float) -> list[str]:
         """Take the newest status, and return the lines that a log has not shown yet."""
         assert status.Revision is not None
-        state, phase = status.Revision.State, status.Revision.Phase or ""
+        state, phase = status.Revision.State, status.Revision.phase or ""
         events = []
         if state in (DeployState.ROLLING_BACK, DeployState.ROLLED_BACK):
             events += [] if self._is_rolling_back or state.is_final else ["rolling back"]

@@ -114,8 +114,8 @@ def format_state(stack: str, revision: StackHistoryEntry) -> str:
     is_aborted = DeployReason.ABORTED in parse_deploy_reason(revision.Reason)
     phrases = _ABORTED_STATE_PHRASES if is_aborted else _STATE_PHRASES
     text = f"Revision {revision.Number} of stack {stack} {phrases[revision.State]}"
-    has_phase = revision.State is DeployState.DEPLOYING and revision.Phase
-    return f"{text} (phase {revision.Phase})" if has_phase else text
+    has_phase = revision.State is DeployState.DEPLOYING and revision.phase
+    return f"{text} (phase {revision.phase})" if has_phase else text
 
 
 def format_result(

@@ -147,8 +147,8 @@ class _DeployWatch:
             headlines = [f"{format_state(self._stack, revision)}."]
         elif revision.State is DeployState.DEPLOYED:  # in its watch period
             hints = summary
-        elif revision.Phase and revision.State is not DeployState.PAUSED:
-            headlines = [f"Phase: {revision.Phase}"]
+        elif revision.phase and revision.State is not DeployState.PAUSED:
+            headlines = [f"Phase: {revision.phase}"]
         is_idle = exit_code is None and revision.State in (DeployState.PAUSED, DeployState.DEPLOYED)
         self._show(progress, status, revision.State, headlines, hints if is_idle else [])
         return exit_code

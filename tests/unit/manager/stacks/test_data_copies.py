@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.state.queries.stacks import find_latest
 from manager.upgrades.core.features import DATA_COPIES, WriteRequest, find_missing_feature
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
@@ -173,6 +172,6 @@ def test_grant_of_the_manual_allows_only_the_copy_from_its_scope(shop, tmp_path)
     shop.call(deploy_stack(env, request, SYSTEM))
     shop.wait(10)
 
-    assert find_latest(shop.view, "shop").step.phase == "data"
+    assert shop.revision.phase == "data"
     assert shop.revision.Phase is None  # older clients know no such phase
     assert [o.repositories for o in shop.view.volume_operations] == [[], []]

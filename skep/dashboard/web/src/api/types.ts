@@ -967,6 +967,7 @@ export interface StackHistoryEntry {
   Phase: "images" | "backups" | "data" | "dependencies" | "jobs" | "services" | null;
   Watch: WatchStatus | null;
   Defaults: "0.3.0" | "0.4.0" | "0.5.0" | null;
+  IsInDataPhase?: boolean;
 }
 
 export interface StackLogLine {
