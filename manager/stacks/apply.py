@@ -52,6 +52,7 @@ from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
 from skep.api.labels.guards import describe_kept_guards, keep_guards
+from skep.api.labels.table.secrets import SEALED
 from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDefaults, StackDeployRequest
@@ -150,6 +151,9 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     for config in spec.Configs:
         with changeset.attempt("config", config.Name):
             put_secret_or_config(changeset, CONFIG, config)
+    sealed_names = (secret.Name for secret in spec.Secrets if SEALED.is_set(secret.Labels))
+    if changeset.errors and not all(changeset.tx.secrets.find(name=n) for n in sealed_names):
+        return  # each service would report the rejected secret as missing
     services = [SavedService(s, request.RegistryAuth.get(s.Name, "")) for s in spec.Services]
     _write_services(changeset, services, put_service)
     check_new_versions(changeset)

@@ -60,6 +60,9 @@ from skep.api.types.stacks import StackDeployRequest
 
 _DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 
+_PLAIN_REMEDY = "put the present value into the file, or declare the secret `external`"
+_SEALED_REMEDY = "seal the present value, or take its line from Git"
+
 
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
     """Return the secret spec to deploy, keeping the current value if the stack file's is stale.
@@ -95,8 +98,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         f"secret {name}",
         f"the file's value is outdated and is not deployed: it is that of version {stale_version}. "
         f"The services keep the present value, version {get_number(tx.secrets, current)}",
-        f"{'seal' if is_sealed else 'put'} the present value into the file, or declare the secret "
-        f"`external`. {way_back}",
+        f"{_SEALED_REMEDY if is_sealed else _PLAIN_REMEDY}. {way_back}",
     )
     if current.spec.Driver is not None:  # keep the current labels, which configure the driver
         return current.spec
@@ -281,10 +283,10 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretS
             names = [name for name in names if name in changed]
     if names:
         reject_revoked_data(tx, changeset.stack, data)  # no flag brings such a value back
+        remedy = _SEALED_REMEDY if form else "put the present values into the file"
         raise Conflict(
             f"its file has values that a rotation has replaced ({join_variable_names(names)}): "
-            f"{'seal' if form else 'put'} the present values into the file, or add "
-            "--restore-secrets to return to the old ones"
+            f"{remedy}, or add --restore-secrets to return to the old ones"
         )
 
 

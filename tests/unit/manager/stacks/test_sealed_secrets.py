@@ -166,7 +166,7 @@ def test_revoked_line_returns_by_no_flag_and_in_no_new_stack(shop, target):
     shop.call(revoke_version(shop.env, "shop_key", 1))
     lines = shop.seal(stack=target, DOOR="sesame", OTHER="b")
 
-    with pytest.raises(StackRefused, match="DOOR was revoked"):
+    with pytest.raises(StackRefused, match=r"DOOR was revoked.*or a new one$"):
         shop.release(lines, stack=target, RestoreSecrets=True)
 
 
