@@ -41,6 +41,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(args: argparse.Namespace) -> None:
+    from skep.client.compose.environments.survey import find_own_file  # noqa: PLC0415 - slow to import
     from skep.client.compose.files import STDIN  # noqa: PLC0415 - slow to import
     from skep.client.compose.load import merge_project  # noqa: PLC0415 - slow to import
     from skep.client.init.draft import make_draft, save  # noqa: PLC0415 - slow to import
@@ -50,7 +51,12 @@ def _run(args: argparse.Namespace) -> None:
     environment = select_environment(args) if get_environment_name(args) else None
     name, files = environment.name if environment else None, open_project_files(args)
     project = merge_project(args.compose_file, os.environ, args.env_file, args.profile, name, files)
-    path = project.paths[-1 if args.compose_file or environment else 0]
+    path = project.paths[-1 if args.compose_file else 0]
+    if project.selection and not (path := find_own_file(project.selection)):
+        raise UsageError(
+            "this environment shares all its files with others: declare an `overlay` for it, or "
+            "select no environment"
+        )
     if args.write and (path == STDIN or not os.path.isfile(path)):
         raise UsageError("--write needs a file: name it with -c")
     draft = make_draft(project, path, args.domain, args.skip)

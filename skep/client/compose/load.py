@@ -175,6 +175,7 @@ class MergedProject:
     paths: Sequence[str]
     files: Files
     name: str
+    selection: Selection | None = None
 
 
 def merge_project(
@@ -199,7 +200,7 @@ def merge_project(
     merged = _merge_files(request, report)
     report.check()
     model = select_profiles(merged.model, merged.profiles)[0]
-    return MergedProject(model, merged.paths, files, merged.name)
+    return MergedProject(model, merged.paths, files, merged.name, request.selection)
 
 
 def open_files(environment: Mapping[str, str], *, may_read_pipes: bool) -> Files:

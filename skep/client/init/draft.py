@@ -44,9 +44,13 @@ def make_draft(project: MergedProject, path: str, domain: str, skipped: Collecti
     before = marked.lstrip("\ufeff")
     document = Document(before, files.describe(path))
 
+    is_overlay = path == project.paths[-1] or (
+        project.selection is not None and path in project.selection.sources.overlays
+    )
+
     def fit(proposal: Proposal) -> Proposal:
         # The base file must stay valid without the files that follow it.
-        if path != project.paths[-1] and not document.has_key(proposal.kind, proposal.name):
+        if not is_overlay and not document.has_key(proposal.kind, proposal.name):
             cause = "another file defines it"
         elif is_extended(model, proposal) or not document.may_add(proposal.additions):
             cause = "its keys are shared by an anchor or `extends`, or have a tag"

@@ -175,7 +175,10 @@ def check_stack_owner(args: argparse.Namespace, settings: StackSettings) -> None
 
 
 def _report_unused_variable(args: argparse.Namespace, file: str) -> None:
-    """Stop a daily verb. A script for 0.4.0, which lacks them, may have its own SKEP_ENV."""
+    """Stop a daily verb, or else warn, since a script for 0.4.0 may have its own SKEP_ENV.
+
+    That release had `exec`, `run` and `status`, which go on without a project after this error.
+    """
     problem = f"{ENVIRONMENT_VARIABLE} is set, but {file} declares no environments"
     if getattr(args, "is_daily_verb", False):
         raise InvalidArgument(f"{problem}: unset it, or name the stack with --stack")

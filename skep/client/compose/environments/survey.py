@@ -71,6 +71,23 @@ def isolate_environment(
     return omitted
 
 
+def find_own_file(selection: Selection) -> str:
+    """Return the file for settings of the selected environment alone; "" if it has none."""
+    own, others = selection.sources, _read_others(selection)
+    shared = {p for o in others if o.environment.key != own.environment.key for p in o.overlays}
+    default = selection.base_paths[0] if selection.declarations.is_main(own.environment) else ""
+    return next((path for path in reversed(own.overlays) if path not in shared), default)
+
+
+def _read_others(selection: Selection) -> list[EnvironmentSources]:
+    declarations, selected = selection.declarations, selection.sources.environment
+    return [
+        declarations.read_sources(e.expand(_SAMPLE_SUFFIX) if e.has_pattern else e, _SurveyReport())
+        for e in declarations.environments.declared
+        if e.has_pattern or e.key != selected.key
+    ]
+
+
 class _Survey:
     """Compares an environment with each other one. A sample name stands for a pattern."""
 
@@ -79,14 +96,7 @@ class _Survey:
         self._files = files
         self._report = report
         self._read_tree = cache(read_tree)
-        declarations, selected = selection.declarations, selection.sources.environment
-        self._others = [
-            declarations.read_sources(
-                e.expand(_SAMPLE_SUFFIX) if e.has_pattern else e, _SurveyReport()
-            )
-            for e in declarations.environments.declared
-            if e.has_pattern or e.key != selected.key
-        ]
+        self._others = _read_others(selection)
 
     def isolate(
         self, namespace: Namespace, profiles: Collection[str], is_preview: bool
@@ -95,7 +105,7 @@ class _Survey:
         self._check_flags()
         omitted = reduce_preview(namespace, self._list_own_files(sources)) if is_preview else set()
         own = self._measure(sources, namespace, profiles, omitted)
-        others = [self._load(other) for other in self._others]
+        others = [*filter(None, map(self._try_load, self._others))]
         if not self._selection.declarations.is_main(sources.environment):
             for location, text in iter_conflicts(own, others):
                 self._report.reject(location, text)
@@ -122,25 +132,36 @@ class _Survey:
         }
         return [self._files.describe(path) for path in preview.overlays if path not in permanent]
 
-    def _load(self, sources: EnvironmentSources) -> Footprint:
-        environment, report = sources.environment, _SurveyReport()
+    def _try_load(self, sources: EnvironmentSources) -> Footprint | None:
+        """Read another environment. Its faults must not stop a fix of a more important one."""
+        own, other = self._selection.sources.environment, sources.environment
+        report, private = _SurveyReport(), self._report.private
+        try:
+            return self._load(sources, report)
+        except ComposeError as error:
+            is_main = self._selection.declarations.is_main(own)
+            if not is_main and (_is_temporary(own) or not _is_temporary(other)):
+                raise ComposeError(
+                    f"cannot check what is shared with the environment {other.key}:\n"
+                    f"{error.message}"
+                ) from error
+            text = "is invalid, so its resources and private files are unknown"
+            self._report.warn(sources.location, f"{text}: {error.message.splitlines()[0]}")
+            return None
+        finally:
+            private.secret_files.update(_expand_sample(report.private.secret_files, other))
+            private.value_files.update(_expand_sample(report.private.value_files, other))
+
+    def _load(self, sources: EnvironmentSources, report: Report) -> Footprint:
+        environment = sources.environment
         overlays = [path for path in sources.overlays if os.path.isfile(path)]
         if len(overlays) < len(sources.overlays) and not environment.has_pattern:
             text = "an overlay is missing, so its resources and private files are unknown"
             self._report.warn(sources.location, text)
         scope = Scope(self._selection.directory, self._load_variables(sources, report))
         project = Project(self._files, sources.variables, report)
-        try:
-            model = project.load([*self._selection.base_paths, *overlays], scope, sources.location)
-        except ComposeError as error:
-            raise ComposeError(
-                f"cannot check what is shared with the environment {environment.key}:\n"
-                f"{error.message}"
-            ) from error
+        model = project.load([*self._selection.base_paths, *overlays], scope, sources.location)
         apply_label_blocks(model, report)
-        private = self._report.private
-        private.secret_files.update(_expand_sample(report.private.secret_files, environment))
-        private.value_files.update(_expand_sample(report.private.value_files, environment))
         namespace, omitted = Namespace(environment.stack, model, report), set()
         if environment.ttl_ns:
             omitted = reduce_preview(namespace, self._list_own_files(sources))
@@ -191,6 +212,10 @@ class _Survey:
         return Resource(
             ResourceKind.SETTING, identity, f"file {self._files.describe(path)}", location
         )
+
+
+def _is_temporary(environment: Environment) -> bool:
+    return environment.has_pattern or environment.ttl_ns > 0
 
 
 def _resolve_links(path: str) -> str:

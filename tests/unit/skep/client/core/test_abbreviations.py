@@ -10,11 +10,8 @@ from skep.client.command_table import ENTRIES, load_command
 from skep.client.core.abbreviations import expand_abbreviations
 
 RECORDS = Path(__file__).parents[4] / "data/releases"
-# These abbreviations have become flags. commands/project/test_environments.py tests their effects.
-PROMOTED = {
-    "exec": {"--e", "--en"},
-    **{f"stack {verb}": {"--env"} for verb in ("config", "deploy", "plan")},
-}
+# --env means --env-file unless the files declare environments: see project/test_environments.py.
+DEPENDS_ON_FILES = {f"stack {verb}": {"--env"} for verb in ("config", "deploy", "plan")}
 
 
 def build_parser(name):
@@ -30,14 +27,16 @@ def test_released_abbreviations_select_the_same_flags(path):
     for line in path.read_text().splitlines():
         name, _, text = line.partition(": ")
         released, actions = text.split(), build_parser(name)._actions
-        flags = [flag for action in actions for flag in action.option_strings]
+        effects = {f: (type(a), a.dest, a.const, a.type) for a in actions for f in a.option_strings}
         prefixes = {flag[: end + 1] for flag in released for end in range(2, len(flag))}
-        prefixes -= PROMOTED.get(name, set())
+        prefixes -= DEPENDS_ON_FILES.get(name, set())
         words = sorted(word for word in prefixes if len(match(word, released)) == 1)
 
         expanded = expand_abbreviations(name, words)
 
-        assert [match(w, flags) for w in expanded] == [match(w, released) for w in words], name
+        for old, new in zip(words, expanded, strict=True):
+            [flag] = match(old, released)
+            assert [effects[f] for f in match(new, effects)] == [effects[flag]], (name, old)
         if any(action.nargs == argparse.REMAINDER for action in actions):
             assert expanded == words, f"{name} would change another program's arguments"
 

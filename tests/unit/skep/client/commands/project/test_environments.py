@@ -12,7 +12,7 @@ import pytest
 from skep.client.command_line import CommandParser
 from skep.client.command_table import ENTRIES, load_command
 from skep.client.commands.project.environments import find_data_source, select_environment
-from skep.client.commands.project.lookup import suggest_daily_verbs
+from skep.client.commands.project.lookup import find_implied_project, suggest_daily_verbs
 from skep.client.docker_config import get_context_dirs
 from skep.client.output.hints import format_command
 from tests.unit.skep.client.commands.project.test_targets import resolve
@@ -235,3 +235,63 @@ def test_secrets_command_gets_the_selected_environment(project, monkeypatch):
 
 def test_shell_completes_environments(project):
     assert project.skep("__complete logs --env p") == "production\tshop\npr-\tshop-pr-*\n:6\n"
+
+
+def test_released_verbs_ignore_the_variable_without_declarations(project, monkeypatch):
+    Path("compose.yaml").write_text(PLAIN)
+    project.skep(DEPLOY)
+    lines = {"run shop_web": 125, "stack ps shop -q": 0}
+    before = [project.skep(*line) for line in lines.items()]
+
+    monkeypatch.setenv("SKEP_ENV", "mine")
+
+    assert [project.skep(*line) for line in lines.items()] == before
+    assert resolve("shop_web") == "shop_web"
+    assert find_implied_project(parse("status", "")) is None
+
+
+@pytest.mark.parametrize("verb", ["config", "plan --resolve-image=never", DEPLOY])
+def test_released_abbreviation_supplies_the_variables(project, verb):
+    Path("compose.yaml").write_text(PLAIN.replace(":-v1", ":?"))
+    Path("values").write_text("IMAGE=v2")
+
+    for flag in ("--e", "--en", "--env", "--env-"):
+        project.skep(f"stack {verb} {flag} values shop")
+
+
+def test_invalid_preview_stops_no_hotfix_or_rollback(project, monkeypatch):
+    Path("compose.yaml").write_text(DECLARED.replace("pr-*:", "pr-*: {overlay: preview.yaml}"))
+    project.skep(f"{DEPLOY} --env production")
+    Path("preview.yaml").write_text("services: [")
+    monkeypatch.setenv("IMAGE", "v2")
+
+    project.skep(f"{DEPLOY} --env production --skip-canary")
+    assert project.images == {"v2"}
+    project.skep("rollback --env production")
+    assert project.images == {"v1"}
+
+
+def test_preview_is_removed_by_its_branch_even_with_an_invalid_overlay(project):
+    Path("compose.yaml").write_text(DECLARED.replace("pr-*:", "pr-*: {overlay: p.yaml, ttl: 1d}"))
+    Path("p.yaml").touch()
+    project.skep(f"{DEPLOY} --env pr-Fix/A")
+    Path("p.yaml").write_text("services: [")
+
+    assert "Nothing found" in project.skep("stack rm --env pr-fix-a")
+    assert "Removing preview shop-pr-fix-a-" in project.skep("stack rm -d --env pr-Fix/A")
+
+
+def test_init_writes_only_into_the_environments_own_overlay(project):
+    text = DECLARED.replace("    staging:", "    staging: {overlay: [own.yaml, both.yaml]}")
+    text = text.replace("pr-*:", "pr-*: {overlay: both.yaml}")
+    Path("compose.yaml").write_text(text.replace("    deploy:", "    ports: ['80']\n    deploy:"))
+    Path("own.yaml").write_text("services: {}\n")
+    Path("both.yaml").write_text("services: {}\n")
+    init = "init --write --domain test.example.com"
+
+    for name in ("pr-1", "remote"):
+        assert "declare an `overlay`" in project.skep(f"{init} --env {name}", 2)
+    project.skep(f"{init} --env staging")
+
+    assert "test.example.com" in project.skep("stack config --env staging")
+    assert [f.name for f in Path().iterdir() if "example.com" in f.read_text()] == ["own.yaml"]

@@ -62,3 +62,15 @@ def test_other_environments_files_may_be_encrypted_or_missing_but_not_invalid(lo
     assert "an overlay is missing" in load("staging", web()).warnings[0]
     with pytest.raises(ComposeError, match=r"environment production:\nproduction.yaml:4"):
         load("staging", web(), production=web("volumes: [{type: bind}]"))
+
+
+@pytest.mark.parametrize("fault", ["services: [", web("volumes: [{type: bind}]")])
+def test_invalid_overlay_stops_no_more_important_environment(load, folder, fault):
+    folder.write("production.env", "")
+
+    for name in ("production", "staging"):
+        assert "preview.yaml" in load(name, web(), preview=fault).warnings[0]
+    loaded = load("production", web(), preview="", staging=fault)
+    assert str(folder.path / "staging.env") in loaded.private.value_files
+    with pytest.raises(ComposeError, match="shared with the environment staging"):
+        load("pr-1", web())
