@@ -10,7 +10,7 @@ from fastapi import APIRouter, Depends, Request
 
 from manager.promotion.core.copies import ImageCopy, plan_image_copies
 from manager.promotion.core.release import describe_release
-from manager.routing.dependencies import body, get_cluster_env
+from manager.routing.dependencies import Query, body, get_cluster_env
 from manager.stacks.builds import BuildPlanEnv, wait_for_inventory
 from manager.tunnel.broadcast import call_node
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -25,15 +25,17 @@ router = APIRouter()
 
 _Env = Annotated[BuildPlanEnv, Depends(get_cluster_env)]
 _Body = Annotated[PromotionRequest, body(PromotionRequest)]
+_QUERY: Final = {"revision": (int, "The revision whose problems to list, instead of the newest.")}
 _NODE_TIMEOUT_S: Final = 8.0  # three attempts fit into the 30 s that a follower waits
 
 
-@router.get("/stacks/{name}/release", openapi_extra=describe(RunningRelease))
-async def get_stack_release(name: str, env: _Env) -> JsonResponse:
+@router.get("/stacks/{name}/release", openapi_extra=describe(RunningRelease, query=_QUERY))
+async def get_stack_release(name: str, env: _Env, query: Query) -> JsonResponse:
     """Show the images that a stack runs, and whether they can be promoted."""
     inventory = await wait_for_inventory(env)
     view = await env.store.read_current()
-    return JsonResponse(describe_release(view.unfiltered, inventory, name, env.store.now_ns()))
+    now_ns, judged = env.store.now_ns(), query.integer("revision", 0)
+    return JsonResponse(describe_release(view.unfiltered, inventory, name, now_ns, judged))
 
 
 @router.post("/stacks/{name}/images/promote", openapi_extra=describe(list[str]))

@@ -288,6 +288,7 @@ def _filter_request(
         RegistryAuth=auth,
         Accept=[],
         CommitOrders={},
+        KeepsImages=False,
         Notes=[],
         ShowsNotes=False,
     )

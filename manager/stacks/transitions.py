@@ -114,6 +114,7 @@ def _record_drift(tx: Transaction, stack: str, current: StackSnapshot) -> None:
     if origin := find_same_code(tx, stack, current):
         summary = f"revision {origin.number} with newer credentials"
         revision = replace(revision, summary=summary, commit=origin.commit, message=origin.message)
+        revision = replace(revision, image_commits=origin.image_commits)
     add_revision(tx, revision)
 
 

@@ -45,11 +45,12 @@ def plan_image_copies(
 
     Errors:  InvalidArgument, PermissionDenied, Conflict.
     """
-    copies: dict[ImageGrant, ImageCopy] = {}
+    copies: dict[tuple[ImageGrant, str], ImageCopy] = {}
     for image in request.Images:
         grant = _build_grant(view, rights, stack, image)
         namespace = get_image_namespace(view, stack, grant.Confinement)
-        if _map_holders(view, inventory, grant.reference, namespace):
+        holders = _map_holders(view, inventory, grant.reference, namespace)
+        if holders and image.NodeID in ("", *holders):
             continue
         if request.ClusterID != get_cluster(view.clusters).id:
             raise Conflict(
@@ -61,8 +62,9 @@ def plan_image_copies(
             rights.require("inspect", "stack", request.From)
             rights.require("export", "image", request.From)
             rights.require("create", "image", stack)
-        source, reference = _require_source(view, request.From, image.Service, grant.Digest)
-        copies[grant] = ImageCopy(grant, _choose_nodes(view, inventory, source, reference))
+        source = _require_source(view, request.From, image.Service, grant.Digest)
+        nodes = _choose_nodes(view, inventory, source, image.NodeID)
+        copies[grant, image.NodeID] = ImageCopy(grant, nodes)
     return [*copies.values()]
 
 
@@ -82,30 +84,40 @@ def _build_grant(
     )
 
 
-def _require_source(view: View, stack: str, name: str, digest: str) -> tuple[Service, Reference]:
+def _require_source(view: View, stack: str, name: str, digest: str) -> Service:
     service = view.services.find(name=f"{stack}_{name}")
     if service is not None and get_owner(service) == stack:
         reference = parse_image(service.spec)
         if reference is not None and reference.digest == digest:
-            return service, reference
+            return service
     raise Conflict(f"service {stack}_{name} does not run that image any more: try again")
 
 
-def _choose_nodes(
-    view: View, inventory: ImageInventory, source: Service, reference: Reference
-) -> list[Node]:
-    namespace = get_image_namespace(view, get_owner(source), source.confinement)
+def list_holders(view: View, inventory: ImageInventory, service: Service) -> list[str]:
+    """Return the ids of the nodes that are up and have a service's image with all its platforms."""
+    if (reference := parse_image(service.spec)) is None:
+        return []
+    namespace = get_image_namespace(view, get_owner(service), service.confinement)
     holders = _map_holders(view, inventory, reference, namespace)
     # A node that only runs the image has its own platform alone.
-    platforms = (source.spec.TaskTemplate.Placement or Placement()).Platforms
-    nodes = [
-        view.nodes.require(id_) for id_, held in holders.items() if len(held) >= len(platforms)
-    ]
+    platforms = (service.spec.TaskTemplate.Placement or Placement()).Platforms
+    return [node_id for node_id, held in holders.items() if len(held) >= len(platforms)]
+
+
+def _choose_nodes(
+    view: View, inventory: ImageInventory, source: Service, builder_id: str
+) -> list[Node]:
+    nodes = [*map(view.nodes.require, list_holders(view, inventory, source))]
     subject = f"the image of {source.spec.Name}"
     if not nodes:
         raise Conflict(
             f"no node that is up has {subject} with all its platforms: bring one back, or deploy "
             f"{get_owner(source)} again"
+        )
+    if builder_id and not (nodes := [node for node in nodes if node.id == builder_id]):
+        raise Conflict(
+            f"{subject} is in no registry, and on no node that may build for this stack: push it, "
+            "or deploy once without --from"
         )
     if not any(map(has_engine_0_5, nodes)):
         names = join_names([node.display_name for node in nodes])

@@ -21,7 +21,7 @@ from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.stacks import list_services
 from manager.upgrades.core.features import get_schema
 from skep.api.errors import InvalidArgument
-from skep.api.labels.table.services import BUILT_DATABASE, BUILT_FILES, BUILT_FROM
+from skep.api.labels.table.services import BUILD_RECORD_KEYS, BUILT_FILES, BUILT_FROM
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
 from skep.api.types.stack_builds import (
@@ -45,7 +45,6 @@ _SOURCE_DIGITS: Final = 32
 _KEY_DIGITS: Final = 8
 _BUILDER_WIRE_VERSION: Final = 3  # release 0.4.0
 _BASES_WIRE_VERSION: Final = 4  # release 0.5.0
-_RECORD_KEYS: Final = (BUILT_DATABASE.name, BUILT_FILES.name)
 _ARM_PLATFORMS: Final = {"armv6l": "arm/v6", "armv7l": "arm/v7"}
 
 
@@ -76,6 +75,9 @@ def plan_builds(
         # A build reads its bases from its own node's store.
         version = _BASES_WIRE_VERSION if len(members) > 1 else _BUILDER_WIRE_VERSION
         capable = [node for node in nodes if supported_version(node.description) >= version]
+        for node_ids in filter(None, (request.Builds[number].NodeIDs for number in members)):
+            # If none of them may build, the builder's own error names the missing image.
+            capable = [n for n in capable if n.id in node_ids and _may_build(n)] or capable
         platforms = {platform for number in members for platform in plans[number].Platforms}
         builder = _choose_builder(capable, platforms, stack, request.NodeID)
         for number in members:
@@ -200,7 +202,7 @@ def _describe_deployed(
                 Platforms=built,
                 IsCurrent=built_source == source and is_covered,
                 HasOtherKey=has_other_key and built_source != UNKNOWN_SOURCE,
-                Records={k: v for k, v in service.spec.Labels.items() if k in _RECORD_KEYS},
+                Records={k: v for k, v in service.spec.Labels.items() if k in BUILD_RECORD_KEYS},
             )
     return None
 
@@ -211,12 +213,7 @@ def _choose_builder(
     """Prefer a node that needs no emulation, then the client's node, then always the same one."""
     architectures = {*map(_get_architecture, platforms)}
     return min(
-        (
-            node
-            for node in nodes
-            if node.status.State == NodeState.READY
-            and node.spec.Availability == NodeAvailability.ACTIVE
-        ),
+        filter(_may_build, nodes),
         key=lambda node: (
             _get_architecture(_get_platform(node)) not in architectures,
             node.id != own_node_id,
@@ -224,6 +221,11 @@ def _choose_builder(
         ),
         default=None,
     )
+
+
+def _may_build(node: Node) -> bool:
+    is_active = node.spec.Availability == NodeAvailability.ACTIVE
+    return is_active and node.status.State == NodeState.READY
 
 
 def _get_platform(node: Node) -> str:

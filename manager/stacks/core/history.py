@@ -42,7 +42,7 @@ KEPT_REVISIONS: Final = 10
 """Number of revisions to keep per stack, applied separately to deployed and other revisions."""
 
 _MAX_SOURCE_LENGTH: Final = 300
-_MAX_LATER_COMMITS: Final = 20
+_MAX_IMAGE_COMMITS: Final = 20
 _MESSAGE_IGNORED_WARNING: Final = "there is no new revision, so the message is not recorded"
 
 
@@ -193,15 +193,16 @@ def record_notes(
     commit = request.Commit if isinstance(request, StackDeployRequest) else ""
     if (message or commit) and tx.schema < REVISION_NOTES.schema:
         raise FeatureUnavailable(REVISION_NOTES)
-    if response.IsUnchanged and isinstance(request, StackDeployRequest):
-        _record_later_commit(tx, stack, commit or request.CheckoutCommit)
+    if isinstance(request, StackDeployRequest) and not (request.KeepsImages or response.IsAborted):
+        _record_image_commit(tx, stack, commit or request.CheckoutCommit)
     if response.IsUnchanged or response.IsAborted:
         warnings = [_MESSAGE_IGNORED_WARNING] if message else []
         return replace(response, Warnings=[*response.Warnings, *warnings])
     *earlier, revision = list_revisions(tx, stack)
     if isinstance(request, StackRollbackRequest):
         target = revision.summary.removeprefix(ROLLBACK_SUMMARY)
-        commit = next((r.commit for r in earlier if str(r.number) == target), "")
+        if origin := next((r for r in earlier if str(r.number) == target), None):
+            commit, revision = origin.commit, replace(revision, image_commits=origin.image_commits)
     elif not commit and revision.defaults.includes(CHECKOUT_COMMITS):
         # A commit adds columns to the history, which scripts written for 0.3.0 do not expect.
         commit = request.CheckoutCommit
@@ -211,10 +212,10 @@ def record_notes(
     return response
 
 
-def _record_later_commit(tx: Transaction, stack: str, commit: str) -> None:
-    """Note that the newest revision is also this commit's release, so that it can be promoted."""
+def _record_image_commit(tx: Transaction, stack: str, commit: str) -> None:
+    """Note that the newest revision has a commit's images, even if its deploy changed nothing."""
     latest = find_latest(tx, stack)
-    can_store = tx.schema >= FIELDS[StackRevision]["later_commits"]
-    if can_store and latest and commit not in ("", latest.commit, *latest.later_commits):
-        commits = [*latest.later_commits, commit][-_MAX_LATER_COMMITS:]
-        tx.stack_revisions.update(replace(latest, later_commits=commits))
+    can_store = tx.schema >= FIELDS[StackRevision]["image_commits"]
+    if can_store and latest and commit not in ("", *latest.image_commits):
+        commits = [*latest.image_commits, commit][-_MAX_IMAGE_COMMITS:]
+        tx.stack_revisions.update(replace(latest, image_commits=commits))

@@ -84,6 +84,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     StackDeployRequest: {
         "Accept": 5,
         "PromotedFrom": 5,
+        "KeepsImages": 5,
         "CommitOrders": 5,
         "Notes": 5,
         "ShowsNotes": 5,
@@ -110,7 +111,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "watch_ns": 4,
         "watch": 4,
         "former_credentials": 5,
-        "later_commits": 5,
+        "image_commits": 5,
         "shown_notes": 5,
         "changed_databases": 5,
         "keeps_credentials": 5,

@@ -168,7 +168,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     watch_ns:  the length of the watch period that follows a success; 0 for none.
     watch:     that period, once it has begun.
     former_credentials:  those of the deleted revisions, by which a deploy recognizes an old file.
-    later_commits:  the commits of the later deploys that changed nothing.
+    image_commits:  the commits that are known to give these images; a promotion compares them.
     shown_notes:  the digests of the plan's notes that this deploy or an earlier one has shown.
 
     The other fields are cleared when the deploy ends. Those that a rollback needs are kept until
@@ -221,7 +221,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     watch_ns: int = 0
     watch: WatchPeriod | None = None
     former_credentials: list[FormerCredential] = field(default_factory=list)
-    later_commits: list[str] = field(default_factory=list)
+    image_commits: list[str] = field(default_factory=list)
     shown_notes: list[str] = field(default_factory=list)
     changed_databases: list[str] = field(default_factory=list)
     keeps_credentials: bool | None = None

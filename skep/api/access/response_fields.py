@@ -368,7 +368,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.promotion": {
         "PromotedImage": classify("Service Image"),
-        "ReleasedImage": classify("Image Labels"),
+        "ReleasedImage": classify("Image Labels NodeIDs"),
         "RunningRelease": classify("Stack ClusterID Images Commits Problems"),
     },
     "skep.api.types.stack_builds": {

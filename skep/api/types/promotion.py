@@ -17,6 +17,7 @@ class ReleasedImage(Struct, frozen=True, kw_only=True):
     Labels:    the labels that describe the image, if a deploy has built it.
     IsLocal:   the image is in no registry.
     IsMember:  `failover: true` has derived the image from the database's own.
+    NodeIDs:   nodes that are up and have a local image, with all its platforms.
     """
 
     Image: str
@@ -24,13 +25,14 @@ class ReleasedImage(Struct, frozen=True, kw_only=True):
     Labels: dict[str, str] = field(default_factory=dict)
     IsLocal: bool = False
     IsMember: bool = False
+    NodeIDs: list[str] = field(default_factory=list)
 
 
 class RunningRelease(Struct, frozen=True, kw_only=True):
     """The images that a stack runs, by the services' names without the stack's prefix.
 
     Revision:   the revision that has deployed these images; 0 if another command has.
-    Commits:    that revision's commit, and the later commits whose deploys changed nothing.
+    Commits:    the commits that are known to give these images, oldest first.
     Problems:   the reasons against a promotion, such as a deploy in progress.
     IsWatched:  a failure would still roll the revision back.
     """
@@ -45,10 +47,14 @@ class RunningRelease(Struct, frozen=True, kw_only=True):
 
 
 class PromotedImage(Struct, frozen=True, kw_only=True):
-    """A service's name without a stack's prefix, and its new image as `NAME@DIGEST`."""
+    """A service's name without a stack's prefix, and its new image as `NAME@DIGEST`.
+
+    NodeID:  the node that needs the image for a build; "" if any node may have it.
+    """
 
     Service: str
     Image: str
+    NodeID: str = ""
 
 
 class PromotionRequest(Struct, frozen=True, kw_only=True):

@@ -15,9 +15,9 @@ The node also sends a `Heartbeat` at intervals. Closing the connection cancels t
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
-from msgspec import DecodeError, Struct, field, json, msgpack
+from msgspec import DecodeError, Meta, Struct, field, json, msgpack
 
 from skep.api.types.nodes import Platform
 from skep.api.types.registry import AuthConfig
@@ -30,6 +30,7 @@ LENGTH_BYTES: Final = 4
 MAX_MESSAGE_BYTES: Final = 64 << 20
 MAX_CONTEXT_FILES: Final = 300_000
 MAX_VOLUME_PATHS: Final = 32
+MAX_LISTED_HOLDERS: Final = 100
 MAX_SECRET_BYTES: Final = 500 << 10  # BuildKit's limit
 
 _IMAGE_DIGITS: Final = 12
@@ -49,12 +50,14 @@ class BuildQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Inputs:     a digest of its files and options.
     Platforms:  the platforms that the compose file allows; empty for all.
     Bases:      the positions of the earlier builds whose images this build uses.
+    NodeIDs:    the nodes that have its base image, if no registry does.
     """
 
     Inputs: str
     Services: list[BuildConsumer]
     Platforms: list[str] = field(default_factory=list)
     Bases: list[int] = field(default_factory=list)
+    NodeIDs: Annotated[list[str], Meta(max_length=MAX_LISTED_HOLDERS)] = field(default_factory=list)
 
 
 class BuildPlanRequest(Struct, frozen=True, kw_only=True):

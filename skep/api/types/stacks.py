@@ -117,6 +117,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Message, Commit: notes for the history. An empty Commit falls back to CheckoutCommit, unless
     the stack uses the 0.3.0 defaults.
     PromotedFrom: the release whose images Spec has, in words, for the history.
+    KeepsImages: Spec has the images of earlier builds, which may be older than the commit.
     PlanID: deploy only if the changes still match this plan.
     Defaults: switch the stack to these defaults. If unset, a new stack gets the newest defaults.
     RestoreSecrets: whether a secret may revert to a value that a rotation has replaced. If
@@ -140,6 +141,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Commit: str = ""
     CheckoutCommit: str = ""
     PromotedFrom: str = ""
+    KeepsImages: bool = False
     Replace: bool = False
     SkipCanary: bool = False
     PlanID: str = ""

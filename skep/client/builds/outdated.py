@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError
-from skep.api.labels.table.services import BUILT_FILES
+from skep.api.labels.table.services import BUILT_FILES, BUILT_ON
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import PlannedBuild
 from skep.client.builds.plan import (
@@ -48,6 +48,8 @@ def select_outdated(
                 build.reason = build.reason or reason
             elif deployed is not None:
                 records = group.list_records(plan, BUILT_FILES.read(deployed.Records))
+                if base := BUILT_ON.read(deployed.Records):
+                    records[BUILT_ON.name] = base
                 pinned.append(pin_service(service, replace(deployed, Records=records)))
         build.reason = build.reason or inherited or explain_forced_build(source)
     needed = {group for group, build in builds.items() if build.services}

@@ -51,6 +51,7 @@ class BuildGroup:
     bases:     the build, or the registry's image, behind each source that is another service's.
     rivals:    the full names of the deploy's other built images.
     database:  the image of the database server that the build extends.
+    node_ids:  the nodes that have its base image, if no registry does.
     """
 
     definition: BuildDefinition
@@ -59,6 +60,7 @@ class BuildGroup:
     bases: dict[str, BuildGroup | str] = field(default_factory=dict)
     rivals: list[str] = field(default_factory=list)
     database: str = ""
+    node_ids: list[str] = field(default_factory=list)
 
     @property
     def built_bases(self) -> list[BuildGroup]:
@@ -230,6 +232,7 @@ def fetch_build_plans(
         BuildQuery(
             Inputs=digest,
             Bases=[*map(groups.index, group.built_bases)],
+            NodeIDs=group.node_ids,
             Platforms=[*group.definition.platforms],
             Services=[
                 BuildConsumer(

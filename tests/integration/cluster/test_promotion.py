@@ -88,6 +88,7 @@ def test_production_owns_the_promoted_images(swarm, users, tmp_path):
     staging.skep("deploy", *file, "--env=staging", "--commit=c1")
     first = list_digests(swarm, "shop-staging")
     write(tmp_path, "two")
+    staging.skep("deploy", *file, "--env=staging", "--commit=c2", "--no-build")
 
     assert "it runs the commit c1, not c2" in refusal(production, *deploy, "--commit=c2")
     assert "lacks the right 'export image'" in refusal(other, *deploy)

@@ -447,6 +447,16 @@ BUILT_FILES: Final = Label(
     help="`skep stack deploy` records the built image's files under each volume, and warns if "
     "they change.",
 )
+BUILT_ON: Final = Label(
+    name="skep.built-on",
+    type=text("an image's digest"),
+    topic=BUILD_RECORDS,
+    since="0.5.0",
+    access=Access.USER,
+    is_raw=True,
+    help="A promotion sets it to the database's image on which it has built a failover member.",
+)
+BUILD_RECORD_KEYS: Final = (BUILT_DATABASE.name, BUILT_FILES.name, BUILT_ON.name)
 VOLUME_FROM_IMAGE: Final = Label(
     name="skep.from-image",
     type=text("a service of the stack that mounts the volume"),

@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from skep.api.databases import is_database_server
 from skep.api.errors import Conflict
 from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.references import Reference, parse_normalized
@@ -47,6 +48,15 @@ def choose_commit(release: RunningRelease, expected: str) -> str:
     raise PromotionRefused(release.Stack, [reason])
 
 
+def pin_member_base(base: str, image: ReleasedImage, *, is_built: bool) -> Reference | None:
+    """Return a member's base with the digest of the source's single server, if that runs it."""
+    own, other = parse_normalized(base).with_default_tag(), parse_normalized(image.Image)
+    is_same = (is_built and image.Labels) or _satisfies(other, own)
+    return (
+        own.with_digest(other.digest) if is_same and other.digest and not image.IsMember else None
+    )
+
+
 @dataclass(kw_only=True)
 class ImageChoice:
     """Pins a stack's services to a release.
@@ -54,6 +64,7 @@ class ImageChoice:
     deployed:   the images that the stack itself runs.
     built:      the services whose images the compose file builds.
     platforms:  by service, the platforms of the nodes that could run it.
+    derived:    the members that are built on the release's databases, and so are not pinned.
     copies:     the chosen images that no registry has.
     """
 
@@ -61,16 +72,19 @@ class ImageChoice:
     deployed: Mapping[str, ReleasedImage]
     built: Collection[str]
     platforms: Mapping[str, Collection[str]]
+    derived: Collection[str] = ()
     copies: list[PromotedImage] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
 
     def pin_services(self, stack: StackSpec) -> list[ServiceSpec]:
-        """Return all services with a digest. Errors: PromotionRefused with all reasons."""
+        """Return the services with a digest. Errors: PromotionRefused with all reasons."""
         keys = [service.Name.removeprefix(f"{stack.Name}_") for service in stack.Services]
         if self.release.Images.keys().isdisjoint(keys):
             raise PromotionRefused(self.release.Stack, ["it has none of this file's services"])
         services, errors = [], []
         for key, service in zip(keys, stack.Services, strict=True):
+            if service.Name in self.derived:
+                continue
             try:
                 services.append(self._pin(key, service))
             except Conflict as error:
@@ -84,12 +98,15 @@ class ImageChoice:
         if image is None:
             return self._keep(key, service, f"{source} lacks it")
         if image.IsMember != _is_member(service):
-            failover = "with" if image.IsMember else "without"
-            return self._keep(key, service, f"{source} runs it {failover} failover")
+            form = "with failover" if image.IsMember else f"as one server of {image.Image}"
+            return self._keep(key, service, f"{source} runs it {form}")
         own, other = _get_reference(service), parse_normalized(image.Image)
         is_same_build = service.Name in self.built and bool(image.Labels)
         if not is_same_build and own.name != other.name:
             return self._keep(key, service, f"{source} runs it with {other.familiar_name}")
+        # The source may be trying a new version, whose upgrade of the data cannot be undone.
+        if not is_same_build and _is_database(service) and not _satisfies(other, own):
+            return self._keep(key, service, f"{source} runs it with {other.familiar}")
         if not other.digest:
             raise Conflict(
                 f"{source} runs {other.familiar} without a digest, so its nodes may differ: "
@@ -97,7 +114,7 @@ class ImageChoice:
             )
         self._check_platforms(service, image)
         chosen = own.with_digest(other.digest) if is_same_build else other
-        if own.tag != chosen.tag or own.digest not in ("", chosen.digest):
+        if not _satisfies(chosen, own):
             self.warnings.append(
                 f"service {key} gets {chosen.familiar} from {source}, not the file's {own.familiar}"
             )
@@ -118,10 +135,12 @@ class ImageChoice:
             return service
         if image is not None and image.IsMember == _is_member(service):
             running = parse_normalized(image.Image)
-            if running.digest and (running.name, running.tag) == (own.name, own.tag):
+            if running.digest and _satisfies(running, own):
                 self.warnings.append(f"service {key} keeps its own image, since {reason}")
                 return _with_image(service, image)
-        remedy = "use failover there too" if _is_member(service) else "write its digest in the file"
+        remedy = "write its digest in the file"
+        if _is_member(service):
+            remedy = "deploy the same database there first"
         raise Conflict(
             f"{reason}, and a promotion neither builds nor looks up {own.familiar}: {remedy}, or "
             "deploy once without --from"
@@ -142,6 +161,18 @@ class ImageChoice:
 def _get_reference(service: ServiceSpec) -> Reference:
     assert service.TaskTemplate.ContainerSpec is not None
     return parse_normalized(service.TaskTemplate.ContainerSpec.Image).with_default_tag()
+
+
+def _satisfies(image: Reference, wanted: Reference) -> bool:
+    is_same_tag = (image.name, image.tag) == (wanted.name, wanted.tag)
+    return is_same_tag and wanted.digest in ("", image.digest)
+
+
+def _is_database(service: ServiceSpec) -> bool:
+    container = service.TaskTemplate.ContainerSpec
+    assert container is not None
+    command = [*container.Command, *container.Args]
+    return is_database_server(container.Image, command, service.Labels)
 
 
 def _is_member(service: ServiceSpec) -> bool:

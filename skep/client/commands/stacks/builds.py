@@ -15,7 +15,6 @@ from functools import partial
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError
-from skep.api.types.promotion import PromotionRequest
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest, StackPlan, StackSpec
 from skep.client.builds.order import order_builds
@@ -44,14 +43,13 @@ class StackBuilds:
 
     pinned:  the services that keep an image from an earlier build.
     notes:   lines that say why an image is not built.
-    promotion, source:  with --from, the local images to take, and their release in words.
+    keeps_images:  --no-build has kept an image without a look at its source.
     """
 
     pending: list[PendingBuild] = field(default_factory=list)
     pinned: list[ServiceSpec] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    promotion: PromotionRequest | None = None
-    source: str = ""
+    keeps_images: bool = False
 
     def list_services(self) -> list[ServiceSpec]:
         """Return all services with built images; those that wait have their placeholder."""
@@ -199,6 +197,7 @@ def _keep_deployed_images(
         for service in group.services:
             if (deployed := plan.Deployed.get(service.Name)) is not None:
                 result.pinned.append(pin_service(service, deployed))
+                result.keeps_images = True
                 result.notes.append(f"Not building for {service.Name}, which keeps its image.")
             elif service.Name in builds and not builds[service.Name].has_image:
                 raise SkepError(f"service {service.Name} has no image yet: leave out --no-build")

@@ -28,6 +28,7 @@ from skep.api.types.stacks import (
     PlannedPhase,
     StackDefaults,
     StackDeployRequest,
+    StackDeployResponse,
     StackPlan,
     StackRollbackRequest,
     StackSpec,
@@ -92,6 +93,7 @@ from skep.client.waiting import is_transient, parse_seconds
 
 if TYPE_CHECKING:
     from skep.client.commands.stacks.builds import StackBuilds
+    from skep.client.commands.stacks.promotion import Promotion
     from skep.client.compose.load import LoadedStack
 
 _FLAGS_SINCE_0_4 = ("message", "commit", "replace", "skip_canary", "now")
@@ -146,7 +148,7 @@ def _add_build_flags(parser: argparse.ArgumentParser) -> None:
         "--from",
         dest="promote_from",
         metavar="ENV",
-        help="build nothing, and use the images that this environment or stack runs",
+        help="use the images that this environment or stack runs",
     )
 
 
@@ -171,8 +173,8 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _build_request(
     api: ApiClient, args: argparse.Namespace
-) -> tuple[StackDeployRequest, LoadedStack, StackBuilds | None]:
-    """Load the compose files; return the deploy request, the loaded stack, and any builds."""
+) -> tuple[StackDeployRequest, LoadedStack, StackBuilds | None, Promotion | None]:
+    """Load the compose files; return the request, the loaded stack, and the images' origin."""
     from skep.client.commands.stacks.images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
     from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - also slow
 
@@ -195,7 +197,7 @@ def _build_request(
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
-    lookup, builds, built = ImageLookup(api, auth), None, []
+    lookup, builds, promotion, built = ImageLookup(api, auth), None, None, []
     if loaded.builds or args.promote_from is not None:
         from skep.client.commands.stacks.builds import plan_builds, with_services  # noqa: PLC0415 - also slow
         from skep.client.commands.stacks.promotion import plan_promotion  # noqa: PLC0415 - also slow
@@ -203,7 +205,7 @@ def _build_request(
         if args.promote_from is None:
             builds = plan_builds(api, args, stack, loaded.builds, lookup)
         else:
-            builds = plan_promotion(api, args, stack, loaded.builds)
+            builds, promotion = plan_promotion(api, args, stack, loaded.builds)
         built = builds.list_services()
         stack = with_services(stack, built)
         print_lines(() if args.quiet else builds.notes, sys.stderr)
@@ -226,9 +228,10 @@ def _build_request(
         SealedSecrets=[*loaded.sealed],
         Notes=[*loaded.notes],
         ShowsNotes=shows_notes(args),
-        PromotedFrom=builds.source if builds else "",
+        PromotedFrom=promotion.describe_source() if promotion else "",
+        KeepsImages=builds is not None and builds.keeps_images,
     )
-    return with_commit(request, args, settings.DeployedCommit), loaded, builds
+    return with_commit(request, args, settings.DeployedCommit), loaded, builds, promotion
 
 
 def _require_failover_support(api: ApiClient, defaults: StackDefaults) -> None:
@@ -281,7 +284,7 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
-    request, loaded, builds = _build_request(api, args)
+    request, loaded, builds, _ = _build_request(api, args)
     request = apply_hotfix_flags(request, args)
     args.comment.record_request(api, request, loaded.private)
     require_flag_support(api, _list_flags_since_0_4(args))
@@ -327,19 +330,21 @@ def _deploy(args: argparse.Namespace) -> int:
     if args.until_stable and args.detach:
         raise UsageError("--until-stable waits, so --detach excludes it")
     api = connect(args)
-    request, loaded, builds = _build_request(api, args)
+    request, loaded, builds, promotion = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
     request = apply_hotfix_flags(replace(request, Message=args.message), args)
     args.comment.record_request(api, request, loaded.private)
-    if builds is not None and builds.pending:
-        from skep.client.commands.stacks.builds import build_images  # noqa: PLC0415 - slow to import
+    if builds is not None:
+        from skep.client.commands.stacks.builds import build_images, check_plan  # noqa: PLC0415 - slow to import
 
-        request = build_images(api, args, request, builds)
-    elif builds is not None and builds.promotion:
-        from skep.client.commands.stacks.promotion import copy_images  # noqa: PLC0415 - also slow
-
-        copy_images(api, args, request, builds.promotion)
-    exit_code = _start_and_wait(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
+        if promotion is not None and promotion.copies:
+            check_plan(api, args, request, builds)
+            promotion.copy_images()
+        if builds.pending:
+            request = build_images(api, args, request, builds)
+    exit_code = _start_and_wait(
+        api, args, request.Spec.Name, "deploy", request, loaded=loaded, promotion=promotion
+    )
     if exit_code == ExitCode.OK:
         print_warnings(_fetch_certificate_errors(api, request.Spec))
     return exit_code
@@ -409,13 +414,14 @@ def _start_and_wait(
     body: StackDeployRequest | StackRollbackRequest,
     *,
     loaded: LoadedStack | None = None,
+    promotion: Promotion | None = None,
 ) -> int:
     """Start a deploy or a rollback, show its changes, and wait for its result."""
     _check_reachable(api, stack)
     if args.restore_secrets is False:
         require_keep_secrets_support(api, stack, body)
     require_flag_support(api, _list_flags_since_0_4(args))
-    send = partial(send_confirmed, api, args, stack, body)
+    send = partial(_send, api, args, stack, body, promotion)
     try:
         response = send_when_idle(api, args, stack, send)
     except SkepError as error:
@@ -457,6 +463,18 @@ def _start_and_wait(
         print_lines(lines)
     target_state = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
     return watch_deploy(api, args, stack, response.Revision, target_state)
+
+
+def _send(
+    api: ApiClient,
+    args: argparse.Namespace,
+    stack: str,
+    body: StackDeployRequest | StackRollbackRequest,
+    promotion: Promotion | None,
+) -> StackDeployResponse:
+    if promotion is not None:  # a build or a queue may have taken long
+        promotion.check_source()
+    return send_confirmed(api, args, stack, body)
 
 
 def _list_flags_since_0_4(args: argparse.Namespace) -> list[str]:

@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Mapping
-
-from msgspec.structs import replace
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
 
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
-from skep.api.types.promotion import PromotionRequest, RunningRelease
+from skep.api.types.promotion import PromotedImage, PromotionRequest, RunningRelease
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import BuildSettings
 from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.api.types.tasks import Placement
 from skep.client.builds.core.promotion import ImageChoice, PromotionRefused, choose_commit
 from skep.client.builds.plan import BuildGroup, fetch_build_plans, get_reference, group_services
+from skep.client.builds.promoted_members import MemberPlanner
 from skep.client.command import UsageError
 from skep.client.commands.project.environments import find_environments, select_environment
-from skep.client.commands.stacks.builds import StackBuilds, check_plan
+from skep.client.commands.stacks.builds import StackBuilds
 from skep.client.commands.stacks.notes import with_commit
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild
 from skep.client.connection.api_client import ApiClient, api_path
@@ -28,19 +29,64 @@ from skep.client.connection.resolve import choose_context, resolve_endpoint
 from skep.client.output.terminal import print_warning, print_warnings
 
 
+@dataclass(frozen=True, kw_only=True)
+class Promotion:
+    """A planned promotion. `context` is the source's, if `source_api` reaches another cluster."""
+
+    api: ApiClient
+    stack: str
+    source_api: ApiClient
+    context: str
+    release: RunningRelease
+    copies: list[PromotedImage]
+
+    def describe_source(self) -> str:
+        """Return the source's release in words."""
+        revision = f"revision {self.release.Revision} of " if self.release.Revision else ""
+        return revision + self.release.Stack + (self.context and f" in context {self.context}")
+
+    def copy_images(self, *, is_dry_run: bool = False) -> None:
+        """Give the stack the local images that it lacks. Errors: SkepError."""
+        request = PromotionRequest(
+            From=self.release.Stack,
+            ClusterID=self.release.ClusterID,
+            Images=self.copies,
+            DryRun=is_dry_run,
+        )
+        self.api.post(api_path("stacks", self.stack, "images", "promote"), list[str], body=request)
+
+    def check_source(self) -> None:
+        """Refuse a release that has failed or was undone since the plan. Errors: Conflict."""
+        planned = self.release
+        with _refuse_on_error(planned.Stack, self.context):
+            path, query = (
+                api_path("stacks", planned.Stack, "release"),
+                {"revision": planned.Revision},
+            )
+            current = self.source_api.get(path, RunningRelease, query=query)
+        if current.Problems:
+            raise PromotionRefused(planned.Stack, current.Problems)
+        if not planned.Revision and _list_images(current) != _list_images(planned):
+            raise PromotionRefused(planned.Stack, ["its images have changed since: try again"])
+
+
+def _list_images(release: RunningRelease) -> set[str]:
+    return {image.Image for image in release.Images.values()}
+
+
 def plan_promotion(
     api: ApiClient, args: argparse.Namespace, stack: StackSpec, builds: Mapping[str, ServiceBuild]
-) -> StackBuilds:
+) -> tuple[StackBuilds, Promotion]:
     """Pin all services to the source's images, and set `args.commit` to their commit.
 
     Nothing is changed. Errors: SkepError.
     """
     if not args.promote_from:  # an unset shell variable must not start a build
         raise UsageError("--from needs the name of an environment or a stack")
-    if args.build or args.pull or args.no_cache:
-        raise UsageError("--from builds nothing, so it excludes --build, --pull and --no-cache")
+    if args.build or args.no_cache:
+        raise UsageError("--from takes finished images, so it excludes --build and --no-cache")
     require_level_support(api, CompatibilityLevel.V0_5, "--from")
-    release, context = _fetch_source(api, args)
+    source_api, context, release = _fetch_source(api, args)
     own = fetch_if_allowed(api, api_path("stacks", stack.Name, "release"), RunningRelease)
     if own is not None and (own.Stack, own.ClusterID) == (release.Stack, release.ClusterID):
         raise UsageError(f"--from names stack {stack.Name} itself")
@@ -48,58 +94,60 @@ def plan_promotion(
         raise PromotionRefused(release.Stack, release.Problems)
     checkout = with_commit(StackDeployRequest(Spec=stack), args, "")
     args.commit = choose_commit(release, checkout.Commit or checkout.CheckoutCommit)
+    members = MemberPlanner(
+        api=api, stack=stack.Name, builds=builds, release=release, rebuilds_unknown=args.pull
+    )
+    for service in stack.Services if args.build is not False else ():
+        members.add(service)
+    result = StackBuilds(pending=members.pending, pinned=members.pinned)
     choice = _prepare_choice(api, stack, builds, release, own)
-    services = choice.pin_services(stack)
-    print_warnings(choice.warnings)
+    choice.derived = [service.Name for service in result.list_services()]
+    result.pinned += choice.pin_services(stack)
+    print_warnings([*members.warnings, *choice.warnings])
     if release.IsWatched:
         print_warning(f"stack {release.Stack} is still watched, and may yet be rolled back")
-    promotion = PromotionRequest(
-        From=release.Stack, ClusterID=release.ClusterID, Images=choice.copies
+    promotion = Promotion(
+        api=api,
+        stack=stack.Name,
+        source_api=source_api,
+        context=context,
+        release=release,
+        copies=[*choice.copies, *members.copies],
     )
-    _send(api, stack.Name, replace(promotion, DryRun=True))
-    source = (
-        f"revision {release.Revision} of {release.Stack}" if release.Revision else release.Stack
-    )
-    source += f" in context {context}" if context else ""
-    note = f"Taking the images of {source}, from commit {args.commit or '(unknown)'}."
-    return StackBuilds(pinned=services, notes=[note], promotion=promotion, source=source)
+    promotion.copy_images(is_dry_run=True)
+    commit = args.commit or "(unknown)"
+    result.notes = [f"Taking the images of {promotion.describe_source()}, from commit {commit}."]
+    return result, promotion
 
 
-def copy_images(
-    api: ApiClient,
-    args: argparse.Namespace,
-    request: StackDeployRequest,
-    promotion: PromotionRequest,
-) -> None:
-    """Give the stack the local images, unless its deploy would be refused. Errors: SkepError."""
-    if promotion.Images:
-        check_plan(api, args, request, StackBuilds())
-        _send(api, request.Spec.Name, promotion)
-
-
-def _send(api: ApiClient, stack: str, promotion: PromotionRequest) -> None:
-    api.post(api_path("stacks", stack, "images", "promote"), list[str], body=promotion)
-
-
-def _fetch_source(api: ApiClient, args: argparse.Namespace) -> tuple[RunningRelease, str]:
-    """Return the source's release, and its context if that is not the target's."""
+def _fetch_source(
+    api: ApiClient, args: argparse.Namespace
+) -> tuple[ApiClient, str, RunningRelease]:
+    """Return the source's client, its context if that is not the target's, and its release."""
     target, source = select_environment(args), find_environments(args).find(args.promote_from)
     stack, context = source.stack if source else args.promote_from, ""
-    try:
-        # A source without a context is where `--env SOURCE` would deploy it: on the connection
-        # that the user has chosen, and not on the one that only the target declares.
-        if (
-            source
-            and target
-            and source.context != target.context
-            and (source.context or args.context == target.context)
-        ):
-            flags = argparse.Namespace(**vars(args) | {"context": source.context, "host": None})
+    # A source without a context is where `--env SOURCE` would deploy it: on the connection
+    # that the user has chosen, and not on the one that only the target declares.
+    if (
+        source
+        and target
+        and source.context != target.context
+        and (source.context or args.context == target.context)
+    ):
+        flags = argparse.Namespace(**vars(args) | {"context": source.context, "host": None})
+        with _refuse_on_error(stack, source.context):
             if (endpoint := resolve_endpoint(flags)) != api.endpoint:
                 # SKEP_TOKEN is the target's credential, which another cluster must not get.
                 api, context = ApiClient(endpoint), choose_context(flags)
                 require_level_support(api, CompatibilityLevel.V0_5, "--from")
-        return api.get(api_path("stacks", stack, "release"), RunningRelease), context
+    with _refuse_on_error(stack, context):
+        return api, context, api.get(api_path("stacks", stack, "release"), RunningRelease)
+
+
+@contextmanager
+def _refuse_on_error(stack: str, context: str) -> Iterator[None]:
+    try:
+        yield
     except SkepError as error:
         place = f"in context {context}: " if context else ""
         raise PromotionRefused(stack, [place + error.message]) from error

@@ -52,6 +52,7 @@ class ServiceBuild:
 
     prefers_registry:  the file names an image, and its `pull_policy` lets a registry provide it.
     is_active:         false for a service of an inactive profile, which is built only as a base.
+    member_base:       the image that `failover: true` extends.
     """
 
     definition: BuildDefinition
@@ -59,6 +60,7 @@ class ServiceBuild:
     is_active: bool
     has_image: bool
     prefers_registry: bool
+    member_base: str = ""
     errors: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 

@@ -33,6 +33,8 @@ from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.values import Section
 from skep.process.times import DAY_NS, MINUTE_NS, SECOND_NS
 
+BASE_SUFFIX: Final = ".base"  # of the build that a member extends; no service has a dot in its name
+
 _STATE_PATH: Final = "/var/lib/skep-member"
 _BASE_CONTEXT: Final = "database"
 # The first member keeps the single server's volume.
@@ -100,7 +102,7 @@ def _add_builds(
     if (base := builds.get(name)) is not None:
         for other in (k for k, s in services.items() if s.get("image") == base_image):
             builds.setdefault(namespace.qualify_service(other), base)  # it has shared that build
-        base_name = f"{name}.base"  # no service has a dot in its name
+        base_name = name + BASE_SUFFIX
         base_image = base_image if base.has_image else f"{image}-base"
         builds[base_name] = replace(base, image=base_image, is_active=False)
         platforms = base.definition.platforms
@@ -117,6 +119,7 @@ def _add_builds(
         is_active=True,
         has_image=False,
         prefers_registry=False,
+        member_base=base_image,
         warnings=base.warnings if base else (),
     )
     return image

@@ -65,3 +65,15 @@ def test_image_from_a_service_update_has_no_commit(shop):
 def test_source_must_fit_one_line_of_the_history(shop):
     with pytest.raises(InvalidArgument, match="printable"):
         shop.start(stack(service("web")), PromotedFrom="a\nb")
+
+
+def test_deploy_without_a_build_vouches_for_no_commit(shop):
+    shop.deploy(stack(service("web")), Commit="a")
+    shop.deploy(stack(service("web")), Commit="b", KeepsImages=True)
+    assert describe(shop).Commits == ["a"]
+
+    shop.deploy(stack(service("web"), service("new")), Commit="c", KeepsImages=True)
+    assert describe(shop).Commits == []
+
+    shop.roll_back()
+    assert describe(shop).Commits == ["a"]

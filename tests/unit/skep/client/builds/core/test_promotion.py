@@ -10,13 +10,19 @@ from skep.api.types.promotion import ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import TaskSpec
-from skep.client.builds.core.promotion import ImageChoice, PromotionRefused, choose_commit
+from skep.client.builds.core.promotion import (
+    ImageChoice,
+    PromotionRefused,
+    choose_commit,
+    pin_member_base,
+)
 
 NEW, OLD = f"@sha256:{'a' * 64}", f"@sha256:{'b' * 64}"
 PULLED = ReleasedImage(Image=f"postgres:17{NEW}", Platforms=[Platform("amd64", "linux")])
 BUILT = replace(PULLED, Image=f"test-db:latest{NEW}", Labels={"skep.built-from": "x"}, IsLocal=True)
 MEMBER = replace(BUILT, IsMember=True)
 OWN_MEMBER = replace(MEMBER, Image=f"shop-db:latest{OLD}")
+OLDER = replace(PULLED, Image=f"postgres:16{OLD}")
 
 
 def pin(image, source, own=None, platforms=("linux/amd64",)):
@@ -48,7 +54,8 @@ def pin(image, source, own=None, platforms=("linux/amd64",)):
         (("member", MEMBER, OWN_MEMBER), (f"shop-db:latest{NEW}", 1, 0)),
         (("member", PULLED, OWN_MEMBER), (OWN_MEMBER.Image, 0, 1)),
         (("postgres:17", PULLED, None, ["linux/amd64", "linux/arm64"]), (PULLED.Image, 0, 0)),
-        (("postgres:16", PULLED), (PULLED.Image, 0, 1)),
+        (("app:1", ReleasedImage(Image=f"app:2{NEW}")), (f"app:2{NEW}", 0, 1)),
+        (("postgres:16", PULLED, OLDER), (OLDER.Image, 0, 1)),
         (("postgres:17", MEMBER, PULLED), (PULLED.Image, 0, 1)),
         ((f"mysql{OLD}", PULLED), (f"mysql{OLD}", 0, 0)),
     ],
@@ -63,7 +70,8 @@ def test_service_gets_a_known_digest(arguments, expected):
         (("built", None, BUILT), "test lacks it"),
         (("built", PULLED), "runs it with postgres"),
         (("built", MEMBER), "with failover"),
-        (("member", BUILT, replace(OWN_MEMBER, IsMember=False)), "use failover there too"),
+        (("member", BUILT, replace(OWN_MEMBER, IsMember=False)), "the same database"),
+        (("postgres:16", PULLED), "runs it with postgres:17"),
         (("postgres:18", None, PULLED), "neither builds nor looks up"),
         (("postgres:17", ReleasedImage(Image="postgres:17")), "without a digest"),
         (("built", BUILT, None, ["linux/amd64", "linux/arm64"]), "lacks linux/arm64"),
@@ -73,6 +81,25 @@ def test_service_gets_a_known_digest(arguments, expected):
 def test_service_without_a_fitting_image_is_refused(arguments, error):
     with pytest.raises(PromotionRefused, match=error):
         pin(*arguments)
+
+
+@pytest.mark.parametrize(
+    ("base", "image", "expected"),
+    [
+        ("postgres:17", PULLED, PULLED.Image),
+        ("shop-db-base", BUILT, f"shop-db-base:latest{NEW}"),
+        ("shop-db-base", PULLED, None),
+        ("shop-db-base", MEMBER, None),
+        ("postgres:16", PULLED, None),
+        (f"postgres:17{OLD}", PULLED, None),
+        ("postgres:17", BUILT, None),
+        ("postgres:17", ReleasedImage(Image="postgres:17"), None),
+    ],
+)
+def test_member_extends_only_the_database_that_its_file_names(base, image, expected):
+    pinned = pin_member_base(base, image, is_built=base == "shop-db-base")
+
+    assert (pinned and pinned.familiar) == expected
 
 
 def choose(commits, expected):

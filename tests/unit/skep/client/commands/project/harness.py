@@ -5,14 +5,17 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
 import pytest
 
+from manager.images.tracker import ImageTracker
 from manager.raft.leadership import ApiRequest
 from manager.routing.local_call import serve_local
 from skep.client.main import main
+from skep.process.clock import SystemClock
 from tests.fakes.manager_app import create_test_app
 from tests.fakes.scripted_daemon import ScriptedDaemon
 from tests.unit.manager.stacks.harness import Shop
@@ -22,7 +25,9 @@ class ManagerRoutes(dict[str, object]):
     """The responses of a `ScriptedDaemon` that passes every request to the cluster's leader."""
 
     def __init__(self, daemon: ScriptedDaemon, shop: Shop) -> None:
-        self._daemon, self._shop, self._app = daemon, shop, create_test_app(shop.env)
+        tracker = ImageTracker(shop.env.store, SystemClock(), None)  # no node reports to it
+        env = replace(shop.env, image_tracker=lambda: tracker)
+        self._daemon, self._shop, self._app = daemon, shop, create_test_app(env)
 
     def get(self, path: str) -> object | Callable[[BaseHTTPRequestHandler], None]:
         return super().get(path, self._respond)
