@@ -263,6 +263,11 @@ class _Request:
     selection: Selection | None = None
     is_preview: bool = False
 
+    def describe_overlays(self) -> list[str]:
+        return [
+            *map(self.files.describe, self.selection.sources.overlays if self.selection else ())
+        ]
+
     def make_absolute(self, path: str) -> str:
         return path if path == STDIN else os.path.normpath(self.cwd / path)
 
@@ -361,7 +366,7 @@ def _is_for_swarm(request: _Request) -> bool:
     report = Report(Dialect.STACK)
     project = Project(request.files, request.environment, report)
     model = project.load(*_find_project(request, report), _COMMAND_LINE)
-    apply_label_blocks(model, report)
+    apply_label_blocks(model, report, request.describe_overlays())
     return is_written_for_swarm(model)
 
 
@@ -390,7 +395,7 @@ def _merge_files(request: _Request, report: Report) -> _MergedFiles:
     model = project.load(paths, scope, _COMMAND_LINE)
     profiles = request.profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
     _warn_of_unknown_profiles(model, request.profiles, report)
-    apply_label_blocks(model, report)
+    apply_label_blocks(model, report, request.describe_overlays())
     return _MergedFiles(name, paths, scope, project, model, profiles)
 
 

@@ -7,7 +7,7 @@ A *group* is a dotted prefix that several labels share; a block may write it as 
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from itertools import islice
 from typing import Any, Final
@@ -65,8 +65,12 @@ def label_block_of(kind: str) -> r.Reader:
     return read
 
 
-def apply_label_blocks(model: Section, report: Report) -> None:
-    """Replace each object's `x-skep` block in a merged model with the equivalent labels."""
+def apply_label_blocks(model: Section, report: Report, overlays: Sequence[str]) -> None:
+    """Replace each object's `x-skep` block in a merged model with the equivalent labels.
+
+    overlays:  an environment's files. Each overrides earlier files' labels, in either spelling.
+    """
+    ranks = {file: rank for rank, file in enumerate(overlays, 1)}
     for kind, paths in LABEL_PATHS.items():
         for name, definition in model.get(kind, {}).items():
             if LABEL_BLOCK not in definition:
@@ -75,7 +79,7 @@ def apply_label_blocks(model: Section, report: Report) -> None:
             for definition_name, labels in converted.pop(LABEL_BLOCK).items():
                 label_def = LABELS[definition_name]
                 path = next(paths[scope] for scope in label_def.scopes if scope in paths)
-                _add_labels(converted, path, label_def, labels, report)
+                _add_labels(converted, path, label_def, labels, report, ranks)
 
 
 def _add_labels(
@@ -84,12 +88,19 @@ def _add_labels(
     label_def: Label[Any],
     labels: Dictionary,
     report: Report,
+    ranks: Mapping[str, int],
 ) -> None:
     for key in path:  # copy each section, since `extends` shares them between services
         inner = section[key].copy() if key in section else Dictionary(labels.location)
         section.put(key, inner, inner.location)
         section = inner
     for name, text in labels.items():
+        if name in section:
+            label_rank, block_rank = (ranks.get(s.locate(name).file, 0) for s in (section, labels))
+            if label_rank > block_rank:
+                continue
+            if label_rank < block_rank:
+                del section[name]
         if not label_def.has_same_meaning(label_def.normalize(section.get(name, text)), text):
             file, line, _ = section.locate(name)
             message = f"differs from the label {name} in {file}:{line}: remove one of them"

@@ -161,7 +161,7 @@ class _Survey:
         scope = Scope(self._selection.directory, self._load_variables(sources, report))
         project = Project(self._files, sources.variables, report)
         model = project.load([*self._selection.base_paths, *overlays], scope, sources.location)
-        apply_label_blocks(model, report)
+        apply_label_blocks(model, report, [*map(self._files.describe, overlays)])
         namespace, omitted = Namespace(environment.stack, model, report), set()
         if environment.ttl_ns:
             omitted = reduce_preview(namespace, self._list_own_files(sources))

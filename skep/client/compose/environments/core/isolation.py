@@ -20,7 +20,8 @@ _REMEDIES: Final = {
     f"or {VOLUME_USE}=shared",
     ResourceKind.FOLDER: "mount a volume, or a path with ${SKEP_ENV}, or share it with `:ro` or "
     f"{SHARED_FOLDERS}",
-    ResourceKind.SETTING: "replace it (a list with `!override`), or repeat it to share it",
+    ResourceKind.SETTING: "replace it (a list with `!override`, a backup with `off`), or repeat "
+    "it to share it",
 }
 
 

@@ -135,3 +135,12 @@ def test_environments_on_two_clusters_may_repeat_a_stack_and_a_port(load):
         load("staging", text, head=head)
 
     assert load("staging", text, head=head, staging=text).spec.Name == "shop"
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_overlay_replaces_a_label_in_the_other_spelling(load, order):
+    base, own = ["deploy: {labels: {skep.http.host: %s}}", "x-skep: {http: {host: %s}}"][::order]
+
+    loaded = load("staging", web(base % "example.com"), staging=web(own % "test.example.com"))
+
+    assert loaded.spec.Services[0].Labels["skep.http.host"] == "test.example.com"
