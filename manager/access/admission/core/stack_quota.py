@@ -1,7 +1,8 @@
 """Count the stacks of a scope, and reject a stack beyond its quota.
 
 A stack counts while it has a service or an unfinished deploy. A first deploy has no service until
-its images are pulled, and `docker stack deploy` creates no revision.
+its images are pulled, and `docker stack deploy` creates no revision. A preview counts until its
+removal, since it keeps its copy of the data even if its first deploy fails.
 """
 
 from __future__ import annotations
@@ -65,4 +66,6 @@ def _was_counted(review: Review, stack: str) -> bool:
 def _is_counted(item: Service | StackRevision | None) -> bool:
     if isinstance(item, Service):
         return not item.is_removed
-    return item is not None and not item.state.is_final
+    if item is None:
+        return False
+    return not item.state.is_final or (item.preview is not None and not item.preview.is_ending)

@@ -42,7 +42,8 @@ def choose_commit(release: RunningRelease, expected: str) -> str:
         f"it runs the commit {actual}, not" if actual else "its commit is unknown, and may not be"
     )
     reason = (
-        f"{state} {expected}: deploy this checkout there first. To promote its images anyway, "
+        f"{state} {expected}: check out or tag the commit that it runs, or deploy this checkout "
+        "there first. To promote its images anyway, "
         f"with this checkout's settings, add --commit={actual}"
     )
     raise PromotionRefused(release.Stack, [reason])

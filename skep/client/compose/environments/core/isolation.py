@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Final
@@ -16,7 +16,7 @@ from skep.client.core.environments import Environment
 _REMEDIES: Final = {
     ResourceKind.PORT: "write `ports: !reset []`, or `!override` with another port",
     ResourceKind.NAME: "give it another name, as with ${SKEP_ENV}",
-    ResourceKind.VOLUME: "give it another, as with ${SKEP_ENV}, or share it with `external: true` "
+    ResourceKind.VOLUME: "rename it, as with ${SKEP_ENV}, or share it with `external: true` "
     f"or {VOLUME_USE}=shared",
     ResourceKind.FOLDER: "mount a volume, or a path with ${SKEP_ENV}, or share it with `:ro` or "
     f"{SHARED_FOLDERS}",
@@ -34,15 +34,16 @@ class Footprint:
     resources: Sequence[Resource]
 
 
-def iter_conflicts(own: Footprint, others: Iterable[Footprint]) -> Iterator[tuple[Location, str]]:
+def iter_conflicts(own: Footprint, others: Sequence[Footprint]) -> Iterator[tuple[Location, str]]:
     """Yield an error for each resource that an environment must not share."""
     reported: set[Hashable] = set()
+    shared = {f for o in others if o.environment.key != own.environment.key for f in o.overlays}
+    place = next((f for f in reversed(own.overlays) if f not in shared), "an overlay of its own")
     for other in others:
         is_sibling = other.environment.key == own.environment.key
         own_files = [file for file in own.overlays if is_sibling or file not in other.overlays]
         is_apart = may_be_on_different_clusters(own.environment, other.environment)
         name = "other names of " * is_sibling + other.environment.key
-        place = own_files[-1] if own_files else "an overlay of its own"
         for mine, theirs in _iter_overlaps(own.resources, other.resources):
             is_invited = is_apart or _is_shared_in(theirs, {*other.overlays} - {*own.overlays})
             if mine.identity not in reported and not _may_share(mine, own_files, is_invited):

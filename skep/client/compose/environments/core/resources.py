@@ -178,7 +178,7 @@ def _iter_volume(namespace: Namespace, mount: Section) -> Iterator[Resource]:
     definition = namespace.model["volumes"][key]
     labels, options = definition.get("labels", {}), definition.get("driver_opts", {})
     volume = _build_named(namespace, "volumes", key, ResourceKind.VOLUME)
-    if VOLUME_USE.name in labels:
+    if VOLUME_USE.name in labels and volume.shared_at is None:
         volume = replace(volume, shared_at=labels.locate(VOLUME_USE.name))
     yield volume
     if options.get("device") and options.get("type") != "tmpfs":

@@ -10,7 +10,9 @@ from manager.stacks.deploy import deploy_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import PermissionDenied
 from skep.api.types.access import Quota
+from skep.api.types.environments import StackEnvironment
 from skep.api.types.stacks import StackDeployRequest, StackSpec
+from skep.process.times import DAY_NS
 from tests.unit.manager.access.admission.harness import labels, refused, replicas
 from tests.unit.manager.stacks.test_builds import set_node
 
@@ -22,12 +24,12 @@ def _two_previews(teams):
     teams.apply(Stacks=["pr-*"], Quota=Quota(Stacks=2, Tasks=9))
 
 
-def deploy(teams, stack):
+def deploy(teams, stack, **options):
     services = [
         teams.build(f"{stack}_migrate", {"Mode": {"ReplicatedJob": {}}}),
         teams.build(f"{stack}_web", labels({"skep.depends_on": "migrate:complete"})),
     ]
-    request = StackDeployRequest(Spec=StackSpec(Name=stack, Services=services))
+    request = StackDeployRequest(Spec=StackSpec(Name=stack, Services=services), **options)
     return deploy_stack(teams.env_of("alice"), request, SYSTEM)
 
 
@@ -75,3 +77,17 @@ def test_tasks_of_all_matching_stacks_share_the_quota(teams):
 
     with refused("would use 10 tasks"):
         teams.create("alice", "pr-2_web", replicas(5))
+
+
+def test_preview_counts_after_its_first_deploy_has_failed(teams):
+    preview = StackEnvironment(Name="pr", TTL=DAY_NS)
+    teams.crashing_images.add("v1")
+    for stack in ("pr-1", "pr-2"):
+        teams.call(deploy(teams, stack, Environment=preview))
+    teams.wait(120)
+    assert [r.state.is_final for r in teams.view.stack_revisions] == [True, True]
+    assert len(teams.view.services) == 0
+
+    with refused("with the stack pr-3"):
+        teams.call(deploy(teams, "pr-3", Environment=preview))
+    assert teams.call(deploy(teams, "pr-1", Environment=preview)).Revision == 2
