@@ -68,6 +68,8 @@ async def promote_image(
         target = restrict_to_task(env.images, rights.scopes, stack)
     image, index = source.store.resolve(reference.digest), source.store.find_index(reference.digest)
     env.images.store.usage.await_spec(image.id, env.images.clock.now_ns())
+    # The source's spec ends that protection at once, so the new tag needs its own.
+    env.images.store.usage.promoted_ns[name] = env.images.clock.now_ns()
     with env.images.store.holding(index.images if index else [image.id]):
         await target.store.tag(name, image, index, is_automatic=True)
     return name

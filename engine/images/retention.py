@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from engine.images.env import ImagesEnv
 from engine.images.record import IndexRecord
-from skep.api.access.image_namespaces import add_namespace
+from skep.api.access.image_namespaces import add_namespace, split_namespace
 from skep.api.references import Reference
 from skep.api.types.cluster_images import get_retention_tag, is_retention_tag
 
@@ -57,6 +57,7 @@ async def release_retention_tags(env: ImagesEnv, names: Iterable[str]) -> None:
         if _is_retention_name(name)
         and (image_id := store.get_image_id(name))
         and image_id not in store.usage.awaited_ids  # a deploy has just built it
+        and split_namespace(name)[1] not in store.usage.promoted_ns
         and not all(map(_is_retention_name, store.references(image_id)))
     ]
     if released:
@@ -66,6 +67,7 @@ async def release_retention_tags(env: ImagesEnv, names: Iterable[str]) -> None:
 async def stop_keeping(env: ImagesEnv) -> None:
     """Release all kept images, after the node has left its swarm."""
     await env.store.kept.replace(())
+    env.store.usage.promoted_ns.clear()
     await release_retention_tags(env, [*env.store.by_reference()])
 
 

@@ -21,10 +21,12 @@ class ImageUsage:
     """The times of the images' last use, by id. A use is durable only after `flush`.
 
     awaited_ids:  the images that a deploy has built, and that no spec names yet.
+    promoted_ns:  when promotions have made their tags, which no spec may name yet.
     """
 
     def __init__(self, records: Records) -> None:
         self.awaited_ids: set[str] = set()
+        self.promoted_ns: dict[str, int] = {}
         self._records = records
         self._used_ns: dict[str, int] = {}
         self._dirty_ids: set[str] = set()

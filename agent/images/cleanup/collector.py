@@ -179,6 +179,9 @@ class ImageCollector:
         """Stop protecting a deploy's images once a spec names them, or the deploy has given up."""
         env, usage = self._env, self._env.store.usage
         oldest_ns = self._now_ns() - _AWAITED_NS
+        usage.promoted_ns = {
+            n: at_ns for n, at_ns in usage.promoted_ns.items() if at_ns >= oldest_ns
+        }
         usage.awaited_ids -= {
             one for one in usage.awaited_ids if usage.get_used_ns(one) < oldest_ns
         }

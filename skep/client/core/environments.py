@@ -52,6 +52,11 @@ class Environment(Struct, frozen=True, kw_only=True):
         return self.key.endswith(WILDCARD)
 
     @property
+    def is_temporary(self) -> bool:
+        """Whether its declaration lets it be a preview."""
+        return self.has_pattern or self.ttl_ns > 0
+
+    @property
     def display_name(self) -> str:
         """The name that managers store and messages show: the slug, if the name is unfit."""
         is_fit = self.name.isprintable() and len(self.name) <= _MAX_STORED_NAME_LENGTH

@@ -35,4 +35,5 @@ def find_checkout_hazard(commits: Sequence[str], request: StackDeployRequest) ->
         Remedy="update the checkout. To return to an earlier release, use `skep stack rollback "
         f"{request.Spec.Name}`, which runs no old migration",
     )
-    return hazard.as_blocking(commit, deployed) if is_older else hazard
+    # A promotion often runs unattended, and would take back a hotfix that was never merged.
+    return hazard.as_blocking(commit, deployed) if is_older or request.PromotedFrom else hazard

@@ -156,6 +156,11 @@ def _select(
     environment = environments.require(name, allows_pattern=allows_pattern)
     if len({value for _, value, _ in _list_uses(args)}) > 1:
         raise UsageError("select only one environment")
+    if getattr(args, "ttl_ns", None) and not environment.is_temporary:
+        raise UsageError(
+            f"environment {environment.name} is permanent, and --ttl would delete it with its "
+            "data: leave out --ttl, or declare a `ttl` for it"
+        )
     if stack not in (None, environment.stack):
         raise SelectionError(
             f"environment {environment.display_name} is the stack {environment.stack}, not "

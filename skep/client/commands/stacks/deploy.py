@@ -88,7 +88,7 @@ from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import merge_hazards, print_hazards
-from skep.client.output.terminal import print_error, print_lines, print_warnings
+from skep.client.output.terminal import print_error, print_lines, print_warning, print_warnings
 from skep.client.waiting import is_transient, parse_seconds
 
 if TYPE_CHECKING:
@@ -231,7 +231,13 @@ def _build_request(
         PromotedFrom=promotion.describe_source() if promotion else "",
         KeepsImages=builds is not None and builds.keeps_images,
     )
-    return with_commit(request, args, settings.DeployedCommit), loaded, builds, promotion
+    request = with_commit(request, args, deployed := settings.DeployedCommit)
+    if promotion and not request.CommitOrders and not request.Commit.startswith(deployed):
+        print_warning(
+            f"Git cannot tell whether this release includes the deployed commit {deployed}, which "
+            "may be a hotfix: promote from a full clone"
+        )
+    return request, loaded, builds, promotion
 
 
 def _require_failover_support(api: ApiClient, defaults: StackDefaults) -> None:

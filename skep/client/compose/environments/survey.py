@@ -140,7 +140,7 @@ class _Survey:
             return self._load(sources, report)
         except ComposeError as error:
             is_main = self._selection.declarations.is_main(own)
-            if not is_main and (_is_temporary(own) or not _is_temporary(other)):
+            if not is_main and (own.is_temporary or not other.is_temporary):
                 raise ComposeError(
                     f"cannot check what is shared with the environment {other.key}:\n"
                     f"{error.message}"
@@ -212,10 +212,6 @@ class _Survey:
         return Resource(
             ResourceKind.SETTING, identity, f"file {self._files.describe(path)}", location
         )
-
-
-def _is_temporary(environment: Environment) -> bool:
-    return environment.has_pattern or environment.ttl_ns > 0
 
 
 def _resolve_links(path: str) -> str:

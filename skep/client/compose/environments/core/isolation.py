@@ -16,8 +16,8 @@ from skep.client.core.environments import Environment
 _REMEDIES: Final = {
     ResourceKind.PORT: "write `ports: !reset []`, or `!override` with another port",
     ResourceKind.NAME: "give it another name, as with ${SKEP_ENV}",
-    ResourceKind.VOLUME: "rename it, as with ${SKEP_ENV}, or share it with `external: true` "
-    f"or {VOLUME_USE}=shared",
+    ResourceKind.VOLUME: "rename it, as with ${SKEP_ENV}, or share it with "
+    f"`!override {{external: true, name: NAME}}` or {VOLUME_USE}=shared",
     ResourceKind.FOLDER: "mount a volume, or a path with ${SKEP_ENV}, or share it with `:ro` or "
     f"{SHARED_FOLDERS}",
     ResourceKind.SETTING: "replace it (a list with `!override`, a backup with `off`), or repeat "

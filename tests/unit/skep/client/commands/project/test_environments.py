@@ -95,6 +95,7 @@ def test_daily_verbs_act_on_the_selected_environment_only(project, monkeypatch):
         ("logs --env staging --stack shop", 1, "is the stack shop-staging, not shop"),
         ("stack rm --env staging shop", 1, "is the stack shop-staging, not shop"),
         ("deploy --env pr-1 --ttl 3", 2, "write 12h or 3d"),
+        ("deploy --env staging --ttl 1h", 2, "staging is permanent"),
         ("exec --environment typo web sh", 1, "declares no environment"),
         ("exec --env staging web sh", 2, "--environment"),
         ("exec web sh", 1, "add --environment"),

@@ -1,6 +1,7 @@
 """`skep deploy --from`, while its source changes or is in another cluster."""
 
 import json
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -79,3 +80,17 @@ def test_token_goes_only_to_the_target(project, scripted_daemon, docker_config, 
         project.skep("deploy --env production --from remote")
 
     assert tokens == {"source": {None}, "target": {f"Bearer {TOKEN_PREFIX}test"}}
+
+
+def test_release_without_productions_hotfix_is_blocked(project, monkeypatch):
+    git = ("git", "-c", "user.name=Test", "-c", "user.email=test@example.com")
+    subprocess.run([*git, "init", "-q"], check=True)
+    for number, name in enumerate(("production", "staging")):
+        subprocess.run([*git, "checkout", "-q", "--orphan", name], check=True)
+        subprocess.run([*git, "commit", "-q", "--allow-empty", "-m", name], check=True)
+        monkeypatch.setenv("IMAGE", image(number))
+        project.skep(f"{DEPLOY} --env {name}")
+
+    assert "does not include the deployed commit" in project.skep(f"{PROMOTE} --skip-canary", 1)
+    Path(".git/shallow").write_text(Path(".git/refs/heads/staging").read_text())
+    assert "Git cannot tell" in project.skep(f"{PROMOTE} --skip-canary")

@@ -146,8 +146,9 @@ def test_overlay_replaces_a_label_in_the_other_spelling(load, order):
     assert loaded.spec.Services[0].Labels["skep.http.host"] == "test.example.com"
 
 
-def test_external_volume_with_an_inherited_label_names_that_label(load):
+def test_volume_with_inherited_labels_is_shared_by_an_override(load):
     base = web("volumes: [data:/data]", "volumes: {data: {x-skep: {volume: shared}}}")
 
     with pytest.raises(ComposeError, match="volume: cannot be combined with external"):
         load("staging", base, staging="volumes: {data: {external: true, name: shop_data}}")
+    load("staging", base, staging="volumes: {data: !override {external: true, name: shop_data}}")
