@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing, nullcontext
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,6 +18,7 @@ from skep.api.errors import Internal, SkepError
 from skep.api.frames import Stream
 from skep.api.ids import new_id
 from skep.api.recipes.recipe import WARNING_PREFIX
+from skep.api.script_guard import SCRIPT_GUARD
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import SWITCHOVER_TIMEOUT_S, FlushTask, RunSwitchover, StepDone
@@ -83,7 +85,7 @@ async def run_in_container(
     Errors:  CommandFailed, and those of `write`.
     """
     request = ExecCreateRequest(
-        Cmd=["sh", "-c", command.script],
+        Cmd=["sh", "-c", SCRIPT_GUARD + command.script],
         Env=[*command.variables],
         AttachStdout=True,
         AttachStderr=True,
@@ -95,7 +97,7 @@ async def run_in_container(
             record = env.store.get(container_id)
             check_can_exec(record)
             secrets = await read_secret_values(env, record)
-            publish_exec_event(env, record, instance, f"exec_start: {' '.join(instance.command)}")
+            publish_exec_event(env, record, instance, f"exec_start: sh -c {command.script}")
             spec = await prepare_process(env, record, instance, None)
             monitored, stream = await env.monitor.exec(spec)
         except SkepError as error:
@@ -111,10 +113,9 @@ async def run_in_container(
             state = "printed nothing for" if command.write else "did not end within"
             outcome = f"{state} {command.timeout_s:g} s"
         finally:
-            if exit_code is None:
-                env.runtime.kill_process_group(monitored.pid)
-            if stream is not None:
-                stream.close()
+            with closing(stream) if stream else nullcontext():
+                if exit_code is None:
+                    await env.runtime.end_script(monitored.pid)
             code = str(137 if exit_code is None else exit_code)
             publish_exec_event(env, record, instance, "exec_die", exitCode=code)
     finally:

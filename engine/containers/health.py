@@ -38,6 +38,7 @@ from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.behavior_changes.v0_4 import EARLY_PROBES
 from skep.api.errors import Internal, InvalidArgument, SkepError
 from skep.api.ids import new_id
+from skep.api.script_guard import SCRIPT_GUARD
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.node_health import NodeProblem
 from skep.process.times import SECOND_NS
@@ -260,17 +261,26 @@ async def _wait_for_probe(
         if collector.done():
             masked = await mask(bytes(output), is_truncated=len(output) == _MAX_OUTPUT_BYTES)
             return collector.result(), truncate_output(masked)
-        env.runtime.kill_process_group(monitored.pid)
+        await _kill_probe(env, probe, monitored.pid)
         await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
         return NO_EXIT_CODE, timeout_message(probe, await mask(bytes(output), is_truncated=True))
     finally:
-        if not collector.done():
-            env.runtime.kill_process_group(monitored.pid)
+        is_running = not collector.done()
         collector.cancel()
         timer.cancel()
         if stream is not None:
             stream.close()
+        if is_running:
+            await _kill_probe(env, probe, monitored.pid)
         await asyncio.gather(collector, timer, return_exceptions=True)
+
+
+async def _kill_probe(env: ContainersEnv, probe: Probe, pid: int) -> None:
+    """Kill a probe. Without the guard, its shell would go on after a child, as in `a || kill 1`."""
+    if any(word.startswith(SCRIPT_GUARD) for word in probe.command):
+        await env.runtime.end_script(pid)
+    else:
+        env.runtime.kill_process_group(pid)
 
 
 async def _collect_output(

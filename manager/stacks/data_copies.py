@@ -23,11 +23,12 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import DeployCleaning
 from manager.state.queries.data_copies import list_unready_claims
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.node_status import is_up
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_ids import list_volume_claims, list_volume_copies
 from manager.upgrades.core.features import DATA_COPIES, FeatureUnavailable
-from skep.api.access.rights import Rights
+from skep.api.access.rights import MissingRight, Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.errors import Conflict, InvalidArgument
@@ -42,19 +43,31 @@ from skep.api.types.stacks import FieldChange, StackDeployRequest
 from skep.process.times import SECOND_NS, to_api_time
 
 
-def check_data_source(
+def admit_data_source(
     state: State, rights: Rights | Unrestricted, request: StackDeployRequest
-) -> None:
-    """Authorize `DataFrom`. Errors: InvalidArgument, PermissionDenied, FeatureUnavailable."""
+) -> StackDeployRequest:
+    """Authorize `DataFrom`. Without the right, drop it from a request that has nothing to copy.
+
+    Errors:  InvalidArgument, PermissionDenied, FeatureUnavailable.
+    """
     if not (source := request.DataFrom):
-        return
+        return request
     if state.schema < DATA_COPIES.schema:
         raise FeatureUnavailable(DATA_COPIES)
     check_stack_name(source)
     if source == request.Spec.Name:
         raise InvalidArgument(f"stack {source} cannot copy its own data: name another stack")
-    if rights is not UNRESTRICTED:
-        rights.require("export", "stack", source)
+    if rights is UNRESTRICTED or rights.allows("export", "stack", source):
+        return request
+    stack = request.Spec.Name
+    filled = {name for claim in state.claims.by(owner=stack) for name in claim.volumes}
+    if list_services(state, stack) and filled >= {
+        *map_volumes(state, stack, request.Spec.Services)
+    }:
+        return replace(request, DataFrom="")
+    raise MissingRight(
+        rights.user, "export", "stack", f"in the stack {source}, which data-from names"
+    )
 
 
 def plan_data_copies(changeset: Changeset, source: str) -> None:
@@ -138,12 +151,14 @@ def _warn_of_empty(changeset: Changeset, name: str, cause: str) -> None:
 
 
 def _describe_kept(state: State, volume: StackVolume) -> PlanNote:
-    message = "exists, and gets no copy"
+    message, remedy = "exists, and gets no copy", "--data-from fills only new volumes"
     for claim in list_volume_claims(state, volume.name, volume.stack):
         if (copy := claim.data_copy) and copy.time_ns:
             time = to_api_time(copy.time_ns - copy.time_ns % SECOND_NS)
             message = f"keeps its data, which was copied from {copy.volume} at {time}"
-    remedy = "for a new copy, first remove the stack and its volumes"
+            if not is_up(state.nodes.get(claim.node_id)):
+                message = f"gets no new copy, although its node {claim.hostname} is down"
+            remedy = f"to discard this data for a new copy, remove {volume.stack} and its volumes"
     return PlanNote(Kind="data", Object=f"volume {volume.name}", Message=message, Remedy=remedy)
 
 

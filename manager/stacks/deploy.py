@@ -38,7 +38,7 @@ from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.new_credentials import record_choice
 from manager.stacks.core.plan_notes import iter_plan_notes
 from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
-from manager.stacks.data_copies import check_data_source
+from manager.stacks.data_copies import admit_data_source
 from manager.stacks.environments import record_environment
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.hazards import add_deploy_hazards, require_acceptance
@@ -142,7 +142,7 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
     if errors:
         raise StackRefused(stack.Name, errors)
     stack = request.Spec
-    check_data_source(env.store.view(), env.rights, request)
+    request = admit_data_source(env.store.view(), env.rights, request)
     if env.rights is not UNRESTRICTED:
         _authorize_secret_access(env.store.view(), env.rights, stack)
         await _preauthorize(env, request)

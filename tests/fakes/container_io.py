@@ -76,6 +76,9 @@ class FakeRuntime:
     def __init__(self) -> None:
         self.killed: list[int] = []
 
+    async def end_script(self, pid: int) -> None:
+        self.kill_process_group(pid)
+
     def kill_process_group(self, pid: int) -> None:
         """Record the pid."""
         self.killed.append(pid)

@@ -187,6 +187,9 @@ class _Runtime:
         if number in self.fatal_signals:
             self._monitor.end_pid(pid, 128 + number)
 
+    async def end_script(self, pid: int) -> None:
+        self.kill_process_group(pid)
+
     def kill_process_group(self, pid: int) -> None:
         self.signals.append(9)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from functools import partial
 
 import msgspec
 import pytest
@@ -220,6 +221,48 @@ def test_data_copy_has_the_rows_and_its_own_password(swarm, name):
 
     assert run_client(manager, copy, client.replace(PASSWORD, "other"), read) == "kept"
     manager.docker("stack", "rm", source, copy)
+
+
+@pytest.mark.usefixtures("s3")
+def test_cancelled_dumps_do_not_crash_postgres(swarm):
+    """As the first process, it would take a killed orphan for a crash, and empty this table."""
+    manager = swarm[0]
+    manager.docker("load", stdin=save_database("postgres"))
+    compose = configure(
+        example("database.md", "postgres"), command="-c max_prepared_transactions=1"
+    )
+    deploy(manager, "busy", yaml.safe_dump(compose))
+    sql = partial(run_client, manager, "busy", PSQL)
+    sql("CREATE UNLOGGED TABLE cache AS SELECT 'kept'; CREATE TABLE orders ()")
+    sql("BEGIN; LOCK orders; PREPARE TRANSACTION 'lock'")
+    blocked = "SELECT count(*) FROM pg_locks WHERE NOT granted"
+    commands = {
+        "skep volume backup -d busy_rows": "skep volume cancel busy_rows",
+        "skep stack deploy -d -c compose.yaml --data-from busy idle": "skep stack rollback idle",
+    }
+
+    for count, (start, cancel) in enumerate(commands.items(), 1):
+        shell.run(manager, start)
+        wait_until(lambda count=count: sql(blocked) == str(count), "a blocked dump", 120)
+        shell.run(manager, cancel)
+        top = partial(manager.docker, "top", find_container(manager, "busy"))
+        wait_until(lambda top=top: "pg_dump" not in top().stdout, "the dump's end", 60)
+
+        assert sql("TABLE cache") == "kept"
+    manager.docker("stack", "rm", "busy")
+
+
+def test_uncleaned_copy_is_named_after_its_failed_deploy(swarm):
+    manager, (compose, *_) = swarm[0], RECIPES["redis"]
+    manager.docker("load", stdin=save_database("redis"))
+    db = compose["services"]["db"] | {"x-skep": {"database": "redis"}}
+    job = {"image": db["image"], "command": "false", "x-skep": {"cleans-data": True}}
+    deploy(manager, "raw", yaml.safe_dump(compose | {"services": {"db": db, "clean": job}}))
+
+    shell.run(manager, "skep stack deploy -c compose.yaml --data-from raw dirty", exit_code=1)
+
+    assert "uncleaned" in shell.run(manager, "skep volume ls --filter name=dirty_rows")
+    assert "`skep volume rm dirty_rows` deletes it" in shell.run(manager, "skep stack rm dirty raw")
 
 
 @pytest.mark.usefixtures("s3")

@@ -125,7 +125,7 @@ async def recover_hooks(env: DataEnv) -> None:
             log.warning("volumes.hook_journal_unreadable", path=str(path), error=str(error))
             continue
         if entry.started and entry.started == await asyncio.to_thread(_read_start_time, entry.pid):
-            env.containers.runtime.kill_process_group(entry.pid)
+            await env.containers.runtime.end_script(entry.pid)
         await run_to_completion(_try_to_finish(BackupCommands(env, path, entry)))
     env.hooks_recovered.set()
 

@@ -20,6 +20,7 @@ import msgspec
 
 from engine.runtime.adapters import pidfd
 from engine.runtime.adapters.cgroup import set_frozen
+from engine.runtime.adapters.process_tree import kill_children_first
 from engine.runtime.adapters.runtime_command import (
     build_global_arguments,
     find_binary,
@@ -115,6 +116,10 @@ class Runc:
         for target in (-pid, pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(target, signal.SIGKILL)
+
+    async def end_script(self, pid: int) -> None:
+        """As `kill_process_group`, but leave no orphan to the container's first process."""
+        await finish_in_thread(kill_children_first, pid)
 
     async def list_ids(self) -> set[str]:
         """Return the ids of the containers that have a state directory under `runtime/`."""

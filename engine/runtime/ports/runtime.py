@@ -168,6 +168,9 @@ class OciRuntime(Protocol):
     def kill_process_group(self, pid: int) -> None:
         """Kill an exec's process and its children, if they exist."""
 
+    async def end_script(self, pid: int) -> None:
+        """As `kill_process_group`, but leave no orphan to the container's first process."""
+
     async def list_ids(self) -> set[str]:
         """Return the ids of all containers for which the runtime has state."""
 

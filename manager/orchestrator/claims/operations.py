@@ -195,6 +195,7 @@ def render_claim(view: View, claim: Claim) -> ClaimStatus:
         Volumes=claim.volumes,
         State=state,
         Reason=reason,
+        IsUncleaned=claim.is_uncleaned,
         IsMember=service is not None and is_replication_group(service.spec),
     )
 

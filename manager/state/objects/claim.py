@@ -85,6 +85,11 @@ class Claim(StoredObject, frozen=True, kw_only=True):
         return self.data_copy is not None and not self.volumes
 
     @property
+    def is_uncleaned(self) -> bool:
+        """Whether the volume has another stack's data, and its cleaning has yet to succeed."""
+        return self.has_unready_copy and not self.is_unfilled
+
+    @property
     def has_unready_copy(self) -> bool:
         """Whether the volume's data copy has yet to be installed or cleaned."""
         return self.data_copy is not None and (self.is_unfilled or self.data_copy.needs_cleaning)

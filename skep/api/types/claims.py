@@ -75,6 +75,7 @@ class ClaimStatus(Struct, frozen=True, kw_only=True):
     Slot:     0 if the service's slots share the volume or bind mount.
     Reason:   explains why the claim's tasks are not running, or notes that their node is down.
     IsMember: `Service` is a replication group.
+    IsUncleaned: the volume is a copy of another stack's data whose cleaning has yet to succeed.
     """
 
     Name: str
@@ -86,6 +87,7 @@ class ClaimStatus(Struct, frozen=True, kw_only=True):
     State: ClaimState
     Reason: str = ""
     IsMember: bool = False
+    IsUncleaned: bool = False
 
 
 def list_claimable_volumes(mounts: Iterable[Mount]) -> list[str]:

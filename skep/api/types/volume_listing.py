@@ -54,6 +54,7 @@ class ListedVolume(Struct, frozen=True, kw_only=True):
     LastProven:     the end of the last successful trial restore; "" if there is none.
     IsFilesOnly:    that trial has run neither a service nor a query.
     BackupProblem:  the reason of its finding in `skep status`, such as `backup-late`.
+    IsUncleaned:    it is a copy of another stack's data whose cleaning has yet to succeed.
     """
 
     Name: str
@@ -67,6 +68,7 @@ class ListedVolume(Struct, frozen=True, kw_only=True):
     BackupProblem: str = ""
     LastProven: str = ""
     IsFilesOnly: bool = False
+    IsUncleaned: bool = False
     Standby: ListedStandby = field(default_factory=ListedStandby)
 
 

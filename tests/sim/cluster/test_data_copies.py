@@ -111,6 +111,18 @@ async def test_only_independent_files_may_change_during_their_copy(cluster, use,
     assert (reason in result, bool(result)) == (True, bool(reason))
 
 
+@simulated(1, 1)
+async def test_recovery_of_a_lost_copy_suggests_a_new_one(cluster):
+    stack = await CopiedStack(cluster).install(node="m1")
+    await stack.deploy(node="w1")
+    cluster["w1"].power_off()
+    await asyncio.sleep(60)
+
+    plan = await cluster.request("POST", "/cluster/recoveries", {"Node": "w1", "DryRun": True})
+
+    assert "a copy of staging_rows: for a new copy, remove the stack pr" in str(plan)
+
+
 @simulated(1, 3)
 async def test_group_without_its_first_member_fills_a_single_database(cluster):
     await cluster.update_node(cluster["m1"], Availability="drain")

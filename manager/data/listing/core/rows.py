@@ -161,6 +161,7 @@ def _render_row(
         LastBackup=to_api_time(backup.time_ns) if backup else "",
         BackupProblem=problems[0].Reason if problems else "",
         LastProven=to_api_time(trial.proven_ns) if trial and trial.proven_ns else "",
+        IsUncleaned=group.claim is not None and group.claim.is_uncleaned,
         IsFilesOnly=bool(trial and trial.is_files_only),
     )
 

@@ -247,10 +247,22 @@ def _choose_source(
         plan.Warnings.extend(warnings)
         return define_volume(state, source, owner, group, stored), None
     elif _is_needed(group, source):
-        plan.Problems.append(f"{lack}; `--without {source}` gives it up")
+        plan.Problems.append(f"{lack}; {_suggest_without(group, source)}")
     else:
         plan.Warnings.append(f"{lack}; no service mounts it any more")
     return None
+
+
+def _suggest_without(group: DataGroup, source: str) -> str:
+    remedy = f"`--without {source}` gives it up"
+    for claim in group.claims:
+        if claim.source == source and claim.data_copy:
+            return (
+                f"it began as a copy of {claim.data_copy.volume}: for a new copy, remove the stack "
+                f"{claim.owner} and its volumes, and deploy it with --data-from. {remedy}, and "
+                "leaves it empty"
+            )
+    return remedy
 
 
 def _choose_standby(

@@ -118,7 +118,7 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
         raise refusal  # lists hide another scope's objects, so the stack may still run
     if is_empty:
         print_error(f"Nothing found in stack: {stack}")
-    print_lines(_describe_data(api, services, volumes))
+    print_lines(_describe_data(api, stack, services, volumes))
     if errors:
         raise Conflict("\n  ".join([f"stack {stack} was not removed completely:", *errors]))
 
@@ -176,10 +176,10 @@ def _find_volumes(api: ApiClient, services: Sequence[Service]) -> dict[str, str]
 
 
 def _describe_data(
-    api: ApiClient, services: Sequence[Service], volumes: Mapping[str, str]
+    api: ApiClient, stack: str, services: Sequence[Service], volumes: Mapping[str, str]
 ) -> Iterator[str]:
     names = {service.Spec.Name for service in services}
-    all_claims = fetch_if_allowed(api, "/cluster/claims", list[ClaimStatus]) if services else None
+    all_claims = fetch_if_allowed(api, "/cluster/claims", list[ClaimStatus])
     claims = [c for c in all_claims or () if c.Service in names or c.Name in volumes]
     yield from (f"Keeping volume {name}{nodes}" for name, nodes in sorted(volumes.items()))
     yield from (f"Keeping claim {claim.Name} on {claim.Hostname}" for claim in claims)
@@ -189,6 +189,12 @@ def _describe_data(
             *(["`docker volume rm VOLUME` on its node"] if volumes else []),
         ]
         yield f"The data stays for a later deploy. To discard it, run {' and '.join(commands)}."
+    for claim in all_claims or ():  # a failed first deploy leaves these without a service
+        if claim.IsUncleaned and claim.Service.startswith(f"{stack}_"):
+            yield (
+                f"The volume {claim.Name} on {claim.Hostname} is an uncleaned copy: "
+                f"`skep volume rm {claim.Name}` deletes it."
+            )
 
 
 def _poll(

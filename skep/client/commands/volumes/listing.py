@@ -80,7 +80,7 @@ def _format_row(volume: ListedVolume) -> tuple[str, ...]:
         volume.Name,
         _format_size(volume.Size),
         format_names(volume.Services),
-        home,
+        home + " (uncleaned copy)" * volume.IsUncleaned,
         copies,
         backup,
     )

@@ -153,6 +153,15 @@ def test_older_managers_would_ignore_the_source():
     assert find_missing_feature(request, 4) is DATA_COPIES
 
 
+def test_deploy_without_new_volumes_needs_no_right_on_the_source(shop):
+    shop.deploy(stack(WEB))
+    request = StackDeployRequest(Spec=stack(WEB), DataFrom="blog")
+
+    assert shop.call(plan_stack(shop.env_of("alice"), request)).Errors == []
+    with refused("which data-from names"):
+        shop.call(plan_stack(shop.env_of("alice"), replace(request, Spec=stack(WEB, DB))))
+
+
 def test_grant_of_the_manual_allows_only_the_copy_from_its_scope(shop, tmp_path):
     deploy_source(shop)
     deploy_source(shop, name="production")

@@ -412,6 +412,7 @@ export interface ListedVolume {
   BackupProblem: string;
   LastProven: string;
   IsFilesOnly: boolean;
+  IsUncleaned: boolean;
   Standby: ListedStandby;
 }
 
