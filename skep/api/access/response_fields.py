@@ -367,7 +367,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceUpdateResponse": classify(Warnings=MESSAGE),
     },
     "skep.api.types.promotion": {
-        "PromotedImage": classify("Service Image"),
+        "PromotedImage": classify("Service Image NodeID"),
         "ReleasedImage": classify("Image Labels NodeIDs"),
         "RunningRelease": classify("Stack ClusterID Images Commits Problems"),
     },
