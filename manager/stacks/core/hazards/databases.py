@@ -99,7 +99,15 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
             "change of that password by hand",
             Remedy="make sure that the value is the password which its clients use",
         ).as_blocking("declared", *adopted)
-    if names := change.settings:
+    if (names := change.settings) and {*names} <= {*adopted}:
+        yield Hazard(
+            Kind=HazardKind.CREDENTIAL.value,
+            Object=f"service {new.Name}",
+            Message=f"{', '.join(names)} changes in the deploy that declares the database, so a "
+            "rollback would not set the former password again",
+            Remedy="declare the database first, and change the password in a second deploy",
+        ).as_blocking(*names, _digest_values(tx, new, names))
+    elif names:
         yield Hazard(
             Kind=HazardKind.CREDENTIAL.value,
             Object=f"service {new.Name}",

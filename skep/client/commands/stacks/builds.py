@@ -123,7 +123,9 @@ def build_images(
     from skep.client.builds.run import run_builds  # noqa: PLC0415 - only builds need threads
 
     check_plan(api, args, request, builds)
+    args.comment.is_building = True  # stays set if a build fails
     results = run_builds(api, args, builds.pending)
+    args.comment.is_building = False
     services = (s for b, r in zip(builds.pending, results, strict=True) for s in b.pin(r))
     built = replace(request, Spec=with_services(request.Spec, services))
     if not request.PlanID:

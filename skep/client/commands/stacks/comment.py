@@ -7,6 +7,7 @@ all free-text fields, and the text of errors, which may quote a file or a progra
 from __future__ import annotations
 
 import argparse
+import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -43,6 +44,7 @@ _MAX_ADDRESSES: Final = 10
 _MAX_HAZARD_BYTES: Final = 10_000
 _MAX_CHANGE_BYTES: Final = 35_000
 
+_DETAIL: Final = re.compile(r"\]\.(File\.(UID|GID|Mode)$|VolumeOptions\.Labels\.com\.docker\.)")
 _SUCCESSES: Final = (ExitCode.OK, ExitCode.CHANGES)
 _HEADLINES_BY_STATE: Final = {
     DeployState.DEPLOYED: "Deployed",
@@ -61,6 +63,7 @@ class CommentDraft:
     request: StackDeployRequest | None = None
     private: PrivateValues = field(default_factory=PrivateValues)
     result: StackPlan | StackDeployResponse | None = None
+    is_building: bool = False
 
     def record_request(
         self, api: ApiClient, request: StackDeployRequest, private: PrivateValues
@@ -167,7 +170,8 @@ def _describe_failure(draft: CommentDraft, exit_code: int) -> Iterator[str]:
     if exit_code in (ExitCode.UNKNOWN, ExitCode.TIMED_OUT):
         yield "If the deploy has started, it continues in the cluster."
     elif draft.request and not isinstance(draft.result, StackDeployResponse):
-        yield "Its build failed, or it was refused. Any earlier release keeps running."
+        cause = "Its build failed" if draft.is_building else "It did not start"
+        yield f"{cause}, so the stack has not changed."
 
 
 def _choose_headline(verb: str, exit_code: int, status: StackStatus | None) -> str:
@@ -181,8 +185,15 @@ def _choose_headline(verb: str, exit_code: int, status: StackStatus | None) -> s
     if exit_code in _SUCCESSES and verb == "plan":
         return "Plan"
     if exit_code == ExitCode.OK and state in _HEADLINES_BY_STATE:
-        return _HEADLINES_BY_STATE[state]
+        is_down = state is DeployState.DEPLOYED and _list_stopped_services(status)
+        return "Deployed, but not all services run" if is_down else _HEADLINES_BY_STATE[state]
     return f"The result of the {verb} is unknown"
+
+
+def _list_stopped_services(status: StackStatus | None) -> list[str]:
+    """Return the services without a running task. A deploy without changes waits for none."""
+    services = status.Services if status else ()
+    return [s.Name for s in services if s.DesiredTasks and not s.RunningTasks]
 
 
 def _list_hosts(request: StackDeployRequest) -> list[str]:
@@ -206,6 +217,8 @@ def _list_facts(
     yield f"Stack: {format_code(request.Spec.Name)}{revision}"
     if commit := request.Commit or request.CheckoutCommit:
         yield f"Commit: {format_code(commit)}"
+    if stopped := _list_stopped_services(status):
+        yield f"Not running: {format_code(', '.join(stopped))}"
     if status and status.FailedTasks:
         yield f"Failed tasks: {format_code(', '.join(task.Name for task in status.FailedTasks))}"
 
@@ -219,10 +232,19 @@ def _format_hazard(hazard: Hazard, private: PrivateValues) -> str:
 def _format_public_changes(
     result: StackPlan | StackDeployResponse, private: PrivateValues
 ) -> list[str]:
-    changes = [_hide_credentials(change, private) for change in hide_values(result.Changes, None)]
+    changes = [
+        _hide_credentials(_omit_details(change), private)
+        for change in hide_values(result.Changes, None)
+    ]
     if isinstance(result, StackPlan):
         return [*format_plan(replace(result, Changes=changes))]
     return [*format_changes(changes)]
+
+
+def _omit_details(change: StackChange) -> StackChange:
+    """Omit the details of a secret, config or volume that is added or removed."""
+    fields = (f for f in change.Fields if None not in (f.Old, f.New) or not _DETAIL.search(f.Path))
+    return replace(change, Fields=[*fields])
 
 
 def _hide_credentials(change: StackChange, private: PrivateValues) -> StackChange:

@@ -54,7 +54,12 @@ from skep.client.commands.stacks.format import (
     format_plan,
     format_rollback_plan,
 )
-from skep.client.commands.stacks.hazards import add_accept_flag, report_stops, send_confirmed
+from skep.client.commands.stacks.hazards import (
+    add_accept_flag,
+    report_stops,
+    report_unenforced,
+    send_confirmed,
+)
 from skep.client.commands.stacks.hotfix import (
     add_hotfix_flags,
     apply_hotfix_flags,
@@ -443,6 +448,7 @@ def _start_and_wait(
     hazards = merge_hazards(response.Hazards, loaded.hazards if loaded else ())
     response = redact_result(replace(response, Hazards=hazards), args, loaded)
     print_hazards(response.Hazards)
+    report_unenforced(args, response)
     print_warnings(response.Warnings)
     if isinstance(body, StackDeployRequest):
         response = args.comment.result = report_notes(response, body, args)

@@ -94,6 +94,13 @@ def report_stops(args: argparse.Namespace, plan: StackPlan | StackRollbackPlan) 
         print_error(f"Hazards block this change. If they are intended, add {flags}")
 
 
+def report_unenforced(args: argparse.Namespace, response: StackDeployResponse) -> None:
+    """Say if only a stack's old defaults have let a blocking hazard pass."""
+    is_enforced = response.Defaults.includes(BLOCKING_HAZARDS)
+    if not is_enforced and list_unaccepted(response.Hazards, args.accept):
+        print_error("After a deploy with `--defaults 0.5.0`, a named hazard stops such a change.")
+
+
 def _list_stops(args: argparse.Namespace, plan: StackPlan | StackRollbackPlan) -> Sequence[Hazard]:
     is_enforced = plan.Defaults is not None and plan.Defaults.includes(BLOCKING_HAZARDS)
     return list_unaccepted(plan.Hazards, args.accept) if is_enforced else ()

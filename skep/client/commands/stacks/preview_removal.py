@@ -38,4 +38,5 @@ def poll_preview_removal(api: ApiClient, stack: str, progress: Progress) -> bool
     progress.log(*(f"Keeping {name}, which is external or in use" for name in removal.Objects))
     for node in removal.Nodes:
         progress.warn(f"node {node} was down: it deletes its part of {stack} when it returns")
+    progress.log(f"Removed preview {stack}")
     return True

@@ -35,7 +35,7 @@ def hazard(message):
 def test_deploy_has_its_address_expiry_hazards_and_changes(daemon):
     daemon.responses["/stacks/shop"]["Environment"] = ENVIRONMENT
     daemon.responses["/stacks/shop/deploy"] |= {
-        "Changes": [change({f"{CONTAINER}.Image": "web:2"})],
+        "Changes": [change({f"{CONTAINER}.Image": "web:2", "Secrets[a].File.Mode": "292"})],
         "Hazards": [hazard("it has no volume")],
     }
 
@@ -82,6 +82,7 @@ def test_plan_has_the_host_names_of_the_files(daemon):
     ("states", "flag", "exit_code", "headline"),
     [
         (["rolled_back"], "-q", 1, "The deploy failed, and was rolled back"),
+        (["deployed"], "-q", 0, "Deployed, but not all services run"),
         (["rollback_failed"], "-q", 1, "The deploy failed"),
         (["paused", "paused"], "--until-paused", 0, "The deploy waits for promotion"),
         (["paused", "halted"], "-q", 3, "The deploy has stopped, and needs a decision"),
@@ -127,7 +128,7 @@ def test_refused_deploy_has_its_hazard_and_the_address_of_the_earlier_release(da
     comment = run("deploy", exit_code=1)
 
     assert comment.startswith("### The deploy failed: `shop`")
-    assert "keeps running.\n\n- Address: <https://pr-12.test>" in comment
+    assert "has not changed.\n\n- Address: <https://pr-12.test>" in comment
     assert "data:db:1: service shop_db: m" in comment
 
 

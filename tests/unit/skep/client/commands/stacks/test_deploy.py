@@ -30,7 +30,7 @@ def daemon(
         "/cluster/compatibility": {"Level": "0.4.0"},
         "/stacks/shop/revisions": [],
         "/stacks/shop/deploy": {"Revision": 2},
-        "/stacks/shop": status("deployed")[1],
+        "/stacks/shop": status("deployed")[1] | {"Services": []},
     }
     return scripted_daemon
 

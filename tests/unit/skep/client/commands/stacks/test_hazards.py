@@ -39,3 +39,10 @@ def test_request_is_sent_again_only_after_a_yes(monkeypatch, answer, later, exit
 def test_dry_run_prints_the_flag(capsys) -> None:
     assert run_scripted([PLAN], "stack", "rollback", "shop", "--dry-run") == 0
     assert f"add --accept {HAZARD.Name}" in capsys.readouterr().err
+
+
+def test_hazard_that_old_defaults_let_pass_names_the_new_defaults(capsys) -> None:
+    started = 200, PLAN[1] | {"Defaults": "0.4.0"}
+
+    assert run_scripted([HISTORY, started], "stack", "rollback", "shop", "-d") == 0
+    assert "`--defaults 0.5.0`" in capsys.readouterr().err
