@@ -361,3 +361,12 @@ def test_only_a_refused_password_is_a_finding_during_the_update(shop, error, cou
     shop.call(shop.env.store.update(lambda tx: tx.tasks.update(replace(task, status=status))))
 
     assert len(check_credentials(shop.view, shop.get("db"))) == count
+
+
+def test_declaration_with_a_new_password_has_no_contradicting_hazards(shop):
+    shop.deploy(release(b"old", kind=""))
+
+    messages = " ".join(hazard.Message for hazard in shop.plan(release(b"new")).Hazards)
+
+    assert "a rollback would not set the former password again" in messages
+    assert "first start" not in messages
