@@ -13,6 +13,7 @@ from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.timeout(1800)  # many deploys, and runs of restic
 HOSTS = 2
 HEARTBEAT = "2s"
 NEEDS_NEW_SWARM = True
@@ -124,8 +125,9 @@ def test_expiry_spares_the_volume_of_a_stopped_container_and_is_recorded(swarm, 
     assert map_records()["PreviewExpired"] == {}
     assert map_records()["PreviewRemoved"] == {"kept": "volume shop-pr-7_rows"}
     assert list_volumes(*swarm) == {"shop-pr-7_rows"}
-    events = deployer("docker events --since 0 --until 0s -f type=stack --format '{{.Action}}'")
-    assert events.split()[-2:] == ["expired", "removed"]
+    # The docker command rounds --until down to a whole second.
+    events = "docker events --since 0 --until 0s -f type=stack --format '{{.Action}}'"
+    wait_until(lambda: deployer(events).split()[-2:] == ["expired", "removed"], "both events")
     manager.docker("rm", "reader")
     deployer("skep volume rm shop-pr-7_rows --yes")
     assert_nothing_left(swarm, "pr-7")
@@ -148,7 +150,6 @@ def test_node_that_was_down_deletes_its_part_beside_the_next_preview(swarm, depl
     assert_nothing_left(swarm, "pr-8")
 
 
-@pytest.mark.timeout(1800)
 def test_fifty_expired_previews_leave_nothing(swarm, deployer):
     for first in range(50, 100, 5):
         deploy = f"seq {first} {first + 4} | xargs -P 5 -I N skep deploy --env pr-N"

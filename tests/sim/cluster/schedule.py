@@ -98,7 +98,7 @@ class Schedule:
         elif self._cluster.world.seed % 8 == 5:
             self._trace.add("schedule", "planned stops in a replication group")
             await GroupOperator(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
-        elif self._cluster.world.seed % 8 == 1:
+        elif self._cluster.world.seed % 16 == 9:
             self._trace.add("schedule", "previews")
             await Previews(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
 

@@ -57,6 +57,7 @@ async def test_expiry_deletes_its_volumes_but_no_external_one_and_no_neighbours(
     await previews.install(NEIGHBOUR, DAY_S)
     await previews.install(PREVIEW, 40)
     assert len(previews.list_volumes(PREVIEW)) == 6
+    assert "no-backup" not in repr(await cluster.read_overview())
 
     await assert_removed(cluster, previews)
 

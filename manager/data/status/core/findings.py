@@ -16,6 +16,7 @@ from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.previews import get_preview_id
 from manager.state.queries.volume_ids import VolumeID, find_volume_owner
 from skep.api.behavior_changes.v0_4 import BACKUP_ADVICE
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
@@ -84,6 +85,7 @@ def _list_unprotected(view: View) -> list[str]:
     volumes = {
         VolumeID(name, find_volume_owner(view, name, claim.owner) or "")
         for claim in view.claims
+        if not get_preview_id(view, claim.owner)  # its data is meant to expire
         for name in claim.volumes
         if claim.node_id and not name.startswith("/") and _is_mounted(view, claim, name)
     }
