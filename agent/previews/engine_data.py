@@ -8,7 +8,8 @@ from dataclasses import dataclass
 
 from agent.images.cleanup.collector import ImageCollector
 from agent.kept_logs.keeper import TaskLogKeeper
-from engine.builder.cache.directories import CacheDirectories
+from engine.builder.cache.partitions import list_caches
+from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove as remove_container
 from engine.volumes.create import remove_label
@@ -25,7 +26,7 @@ class EngineData:
     containers: ContainersEnv
     logs: TaskLogKeeper
     images: ImageCollector
-    cache_dirs: CacheDirectories
+    builds: BuildEnv
 
     async def remove_containers(self, stack: str, preview_id: str) -> None:
         """Remove the containers whose tasks the node has lost, as in a power cut, and all logs."""
@@ -60,4 +61,5 @@ class EngineData:
     async def release_builds(self, repositories: Sequence[str]) -> None:
         """Delete these repositories' build contexts, and soon their unneeded images."""
         self.images.release(repositories)
-        await self.cache_dirs.drop_deploy_copies(repositories)
+        for cache in list_caches(self.builds):  # each scope has its own
+            await cache.cache_dirs.drop_deploy_copies(repositories)

@@ -27,7 +27,7 @@ def add_step(context: NodeContext, data: NodeData) -> Hooks:
 def _create(context: NodeContext) -> Hooks:
     logs, images = context.get(TaskLogKeeper), context.get(ImageCollector)
     engine = context.engine
-    return add_step(context, EngineData(engine.containers, logs, images, engine.build.cache_dirs))
+    return add_step(context, EngineData(engine.containers, logs, images, engine.build))
 
 
 FEATURE: Final = NodeFeature(_create)
