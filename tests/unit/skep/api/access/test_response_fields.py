@@ -39,6 +39,7 @@ TYPES_OUTSIDE_RESPONSES = {
     *("AssignedVolume", "VolumeReport", "User", "Credential", "ProviderMetadata"),  # internal
     *("AuthConfig", "ContentVersion", "GroupChange", "LoadManifestItem"),  # parts of requests
     *("NetworkingConfig", "StackSpec", "TokenSpec", "UserSpec", "_UpdateConfig"),
+    *("SealedLine", "SealedSecret"),  # of requests to deploy and reseal
     *("KeptLogSelector", "LogOptions"),  # of managers' requests to nodes
     *("TaskTraffic", "TrafficReport"),  # of heartbeats
     *("ApiPortOrder", "ApiPortReport", "SignedCertificate"),  # between nodes and the leader
