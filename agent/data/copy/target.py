@@ -81,7 +81,12 @@ class CopyTarget:
             get_plain_volume(env.volumes, volume.Name)  # or the install would fail, after the stop
             check_before_stop(env, volume.Name)
         name = await create_staging(
-            env.volumes, step.OperationID, step.FirstIndex + index, volume.Owner, empty=False
+            env.volumes,
+            step.OperationID,
+            step.FirstIndex + index,
+            volume.Owner,
+            empty=False,
+            is_background=step.IsRenamed,
         )
         remote = RemoteVolume(self.dialer, step, volume.Name)
         return await open_pass(env, remote, name, files, progress)

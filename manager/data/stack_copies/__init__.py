@@ -3,6 +3,7 @@
     core/volumes.py  lists a stack's volumes, and matches them with the source's
     core/plan.py     chooses a dump or the files for each volume, and its node
     core/source.py   finds the source's node and its dump command, anew for each attempt
+    core/waits.py    decides when a copy waits, or ends its read for the source's own work
     driver.py        takes the steps
 
 A deploy plans and starts the copies (`manager/stacks/data_copies.py`). Their state is in claims:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
+from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import Final, NoReturn, TypeVar
 
 from msgspec.structs import replace
 
@@ -11,12 +13,11 @@ from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import Cancelled, Driver, OperationRun
 from manager.data.restores.core.progress import get_restore
 from manager.data.restores.load import load_dump
-from manager.data.stack_copies.core.source import (
-    build_dump,
+from manager.data.stack_copies.core.source import build_dump, get_origin, locate_source
+from manager.data.stack_copies.core.waits import (
+    explain_busy_source,
     explain_late_install,
     explain_wait,
-    get_origin,
-    locate_source,
 )
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -26,13 +27,15 @@ from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.data_copies import map_awaited_copies
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.peer_address import get_peer_address
-from skep.api.errors import Conflict
+from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.volume_steps import (
     CheckInstall,
     CopyResult,
     CopyVolumes,
+    CreateStaging,
+    DiscardStaging,
     InstallVolume,
     KeptCopy,
     OfferVolumes,
@@ -41,9 +44,18 @@ from skep.api.types.volume_steps import (
     VolumeOffer,
     build_staging_name,
 )
+from skep.process.tasks import wait_first
+
+T = TypeVar("T")
 
 _MAX_PASSES: Final = 10
+_MAX_READS: Final = 5
+_POLL_INTERVAL_S: Final = 0.2
 _WAIT_TIMEOUT_S: Final = 48 * 3600.0
+
+
+class _Interrupted(Exception):
+    """A read has ended, because the source has begun work that goes first."""
 
 
 class DataCopyDriver(Driver):
@@ -53,9 +65,7 @@ class DataCopyDriver(Driver):
         """Fill the staging volumes, and check that no volume has one of the new names."""
         origin, names = get_origin(run.operation), run.operation.volumes
         if not origin.time_ns:
-            await run.wait_while(lambda view: explain_wait(view, run.operation), _WAIT_TIMEOUT_S)
-            time_ns = run.store.now_ns()
-            await (_fetch_dump(run) if origin.is_dump else _fetch_files(run))
+            time_ns = await _fetch(run)
             await run.update(lambda _, o: replace(o, origin=replace(origin, time_ns=time_ns)))
         for index in range(len(names)) if origin.is_dump else ():
             dump_volume = build_staging_name(run.id, len(names))
@@ -100,15 +110,64 @@ class DataCopyDriver(Driver):
         return f"copied {sources} to {get_node_name(view, operation.target_node_id)}"
 
 
+async def _fetch(run: OperationRun) -> int:
+    """Bring the source's data to the target node, and return when its read began."""
+    origin, explain = get_origin(run.operation), partial(explain_wait, operation=run.operation)
+    for _ in range(_MAX_READS):
+        await run.wait_while(explain, _WAIT_TIMEOUT_S, _POLL_INTERVAL_S)
+        time_ns = run.store.now_ns()
+        with suppress(_Interrupted):
+            await (_fetch_dump(run) if origin.is_dump else _give_way(run, _fetch_files(run)))
+            return time_ns
+    raise Conflict(
+        f"a backup, migration, move or restore of {origin.stack} has interrupted it {_MAX_READS} "
+        "times: deploy again later"
+    )
+
+
+async def _give_way(run: OperationRun, read: Awaitable[T]) -> T:
+    """Await a read of the source, unless that becomes busy. Errors: _Interrupted, Conflict."""
+
+    def check() -> None:
+        if explain_busy_source(run.view(), run.operation):
+            raise _Interrupted
+
+    async def watch() -> NoReturn:
+        while True:
+            check()
+            await run.clock.sleep(_POLL_INTERVAL_S)
+
+    try:
+        result = await wait_first(read, watch())
+    except SkepError:
+        check()  # a move or a restore may have stopped the dump's task
+        raise
+    check()
+    return result
+
+
 async def _fetch_dump(run: OperationRun) -> None:
     origin = get_origin(run.operation)
     source = locate_source(run.view(), origin.stack, origin.volumes[0])
     step = build_dump(run.view(), run.operation, source)
-    await run.update(partial(_begin_read, source.node, f"dumping {source.name}"))
-    await run.step(source.node.id, step, StepDone)
-    if source.node.id != run.operation.target_node_id:
-        await run.report("fetching the dump")
-        await _run_pass(run, source.node, [build_staging_name(run.id, step.Index)], step.Index)
+    node, name = source.node, build_staging_name(run.id, step.Index)
+    is_local = node.id == run.operation.target_node_id
+    if not is_local and Cleanup(node_id=node.id) in run.operation.cleanups:
+        # A retry first fetches an empty volume, or a closed port would cause dump after dump.
+        empty = CreateStaging(OperationID=run.id, Index=step.Index, Owner=step.Owner)
+        await run.step(node.id, empty, StepDone)
+        await _run_pass(run, node, [name], step.Index)
+    await run.update(partial(_begin_read, node, f"dumping {source.name}"))
+    await _give_way(run, run.step(node.id, step, StepDone))
+    if is_local:
+        # This syncs the dump, as a pass does. A load may accept one that a power cut has truncated.
+        sync = CheckInstall(OperationID=run.id, Source=name, Name=run.operation.volumes[0])
+        await run.step(node.id, sync, StepDone)
+        return
+    await run.report("fetching the dump")
+    await _run_pass(run, node, [name], step.Index)
+    with suppress(SkepError):  # the operation's cleanup repeats it, but only after the load
+        await run.step(node.id, DiscardStaging(OperationID=run.id), StepDone)
 
 
 async def _fetch_files(run: OperationRun) -> None:

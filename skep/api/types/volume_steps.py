@@ -112,7 +112,7 @@ class CopyVolumes(Struct, frozen=True, kw_only=True, tag=True):
     """Make the operation's staging volumes equal to a peer's volumes. Result: `CopyResult`.
 
     IsFinal:         nothing writes to the source: verify the copy, and sync it to disk.
-    IsRenamed:       the copies get other names, so they replace no volume of this node.
+    IsRenamed:       a data copy: it replaces no volume, and leaves the background reserve free.
     FirstIndex:      the number of the first staging volume.
     DetectsChanges:  list the source again after the pass. These three need release 0.5.0.
     """

@@ -6,7 +6,6 @@ from msgspec import Struct
 
 from manager.data.backups.core.members import locate_backup_source
 from manager.data.backups.core.plan import find_service_container
-from manager.data.standby.core.passes import is_migrating
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import (
     find_current_member,
@@ -17,13 +16,11 @@ from manager.services.core.backup_settings import BackupSettings, find_backup_se
 from manager.state.objects.node import Node
 from manager.state.objects.restore import CopyOrigin
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.data_copies import list_unready_claims, map_awaited_copies
 from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import is_up
 from manager.state.queries.volume_ids import (
     find_volume_owner,
     list_volume_claims,
-    list_volume_operations,
 )
 from skep.api.errors import Conflict, Unavailable
 from skep.api.recipes.declared import DeclaredDatabase, find_database
@@ -100,34 +97,6 @@ def build_dump(state: State, operation: VolumeOperation, source: SourceVolume) -
         Before=settings.before,
         After=settings.after,
     )
-
-
-def explain_wait(state: State, operation: VolumeOperation) -> str:
-    """Return why a copy must not read its source yet; "" if it may."""
-    origin = get_origin(operation)
-    for name in origin.volumes:
-        settings = find_backup_settings(state, name, origin.stack)
-        has_hooks = origin.is_dump and (settings.before or settings.after)
-        for other in list_volume_operations(state, name, origin.stack):
-            if other.is_active and (other.holds_claims or (has_hooks and other.backup)):
-                return f"waits for the {other.title}"
-    if is_migrating(state, origin.stack):
-        return f"waits for the jobs of a deploy of {origin.stack}"
-    # Files come last, so that the copy has each file that a row refers to.
-    for other in () if origin.is_dump else state.volume_operations.by(owner=operation.owner):
-        if other.is_active and other.origin and other.origin.is_dump and not other.origin.time_ns:
-            return f"waits for the dump of {other.origin.volumes[0]}"
-    return ""
-
-
-def explain_late_install(state: State, operation: VolumeOperation) -> str:
-    """Return the load that files wait for. If it fails, the next dump would be newer than they."""
-    if get_origin(operation).is_dump:
-        return ""
-    copies = map_awaited_copies(state, operation.owner).values()
-    loaded = {volume.name for copy in copies for volume in copy.volumes if volume.load}
-    unfilled = {c.source for c in list_unready_claims(state, operation.owner) if c.is_unfilled}
-    return f"waits for the load of {min(loaded & unfilled)}" if loaded & unfilled else ""
 
 
 def get_origin(operation: VolumeOperation) -> CopyOrigin:

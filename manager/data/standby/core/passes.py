@@ -13,6 +13,7 @@ from manager.state.queries.node_status import get_node_name, has_session
 from manager.state.queries.stacks import find_latest, list_services
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_ids import list_volume_claims, list_volume_operations
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
 
@@ -51,7 +52,8 @@ def is_migrating(state: State, stack: str) -> bool:
     latest = find_latest(state, stack) if stack else None
     if latest is None or latest.state.is_final:
         return False
-    tasks = (t for s in list_services(state, stack) for t in state.tasks.by(service=s.id))
+    services = (s for s in list_services(state, stack) if not SCHEDULE.is_set(s.spec.Labels))
+    tasks = (task for service in services for task in state.tasks.by(service=service.id))
     return any(task.job_iteration is not None and is_live_task(task) for task in tasks)
 
 
