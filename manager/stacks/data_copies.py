@@ -87,7 +87,7 @@ def plan_data_copies(changeset: Changeset, source: str) -> None:
                 _warn_of_empty(changeset, claim.source, "this deploy has no --data-from")
         if source:
             _plan_volumes(changeset, source, specs, volumes)
-        _plan_cleaning(changeset, specs)
+        _plan_cleaning(changeset, specs, volumes)
 
 
 def _plan_volumes(
@@ -193,7 +193,9 @@ def _is_cache(mount: Mount) -> bool:
     return get_volume_use(mount) is VolumeUse.CACHE
 
 
-def _plan_cleaning(changeset: Changeset, specs: Sequence[ServiceSpec]) -> None:
+def _plan_cleaning(
+    changeset: Changeset, specs: Sequence[ServiceSpec], volumes: Mapping[str, StackVolume]
+) -> None:
     """Plan the cleaning of the new copies, and of those that an earlier deploy has left."""
     tx, stack = changeset.tx, changeset.stack
     claims = [
@@ -212,10 +214,7 @@ def _plan_cleaning(changeset: Changeset, specs: Sequence[ServiceSpec]) -> None:
     dependencies = build_graph(stack, specs).collect_dependencies(jobs)
     for service in list_services(tx, stack):
         name = service.spec.Name
-        if name not in (*jobs, *dependencies):
-            if any(map(is_live_task, tx.tasks.by(service=service.id))):
-                changeset.warn("service", name, ["it keeps running while the copy is cleaned"])
-        elif receives_traffic(service.spec):
+        if name in (*jobs, *dependencies) and receives_traffic(service.spec):
             changeset.errors.append(
                 f"service {name}: it starts before {jobs[0]} has cleaned the copy, so it may have "
                 "no published port or route"
@@ -226,3 +225,25 @@ def _plan_cleaning(changeset: Changeset, specs: Sequence[ServiceSpec]) -> None:
     changeset.cleaning = DeployCleaning(
         jobs=jobs, dependencies=sorted(dependencies), claim_ids=[claim.id for claim in claims]
     )
+    _check_no_readers(
+        changeset, changeset.cleaning, [volumes[c.source] for c in claims if c.source in volumes]
+    )
+
+
+def _check_no_readers(
+    changeset: Changeset, cleaning: DeployCleaning, copies: Sequence[StackVolume]
+) -> None:
+    """Refuse to start a server on an uncleaned copy while other services run. Errors: Conflict."""
+    tx, stack = changeset.tx, changeset.stack
+    servers = {slot.name for copy in copies for slot in copy.slots} & {*cleaning.dependencies}
+    readers = sorted(
+        service.spec.Name
+        for service in list_services(tx, stack)
+        if service.spec.Name not in (*cleaning.jobs, *cleaning.dependencies)
+        if any(is_live_task(task) and not task.one_off for task in tx.tasks.by(service=service.id))
+    )
+    if servers and readers:
+        raise Conflict(
+            f"{', '.join(readers)} could read the copy from {min(servers)} before it is cleaned: "
+            f"to get the copy, first remove the stack {stack}"
+        )

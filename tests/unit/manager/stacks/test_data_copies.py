@@ -96,11 +96,27 @@ def test_existing_volume_gets_no_copy(shop):
     deploy_source(shop)
     shop.deploy(stack(WEB))
 
-    planned = plan(shop, WEB, DB, CLEAN)
+    planned = plan(shop, WEB, DB)
 
     assert [*map_origins(planned)] == ["shop_rows"]
     assert [n.Message for n in planned.Notes if n.Kind == "data"] == ["exists, and gets no copy"]
-    assert planned.Warnings == ["service shop_web: it keeps running while the copy is cleaned"]
+
+
+def test_running_service_may_not_reach_an_uncleaned_database(shop):
+    deploy_source(shop)
+    shop.deploy(stack(WEB, app("db", volume("shop_old", PGDATA), labels=POSTGRES)))
+
+    [error] = plan(shop, WEB, DB, CLEAN).Errors
+
+    assert "shop_web could read the copy from shop_db before it is cleaned" in error
+
+
+def test_services_keep_running_while_a_job_cleans_new_files(shop):
+    deploy_source(shop)
+    shop.deploy(stack(DB, app("worker")))
+    clean = app("clean", volume("shop_files"), mode=JOB, labels=CLEAN.Labels)
+
+    assert [*map_origins(plan(shop, DB, app("worker"), WEB, clean))] == ["shop_files"]
 
 
 def test_cleaning_job_does_not_run_without_a_copy(shop):
