@@ -30,8 +30,8 @@ class NodeData(Protocol):
     async def spare_volume(self, volume: VolumeRecord) -> None:
         """Take the preview's id off a volume."""
 
-    async def release_builds(self, repositories: Sequence[str]) -> None:
-        """Delete these repositories' build contexts, and soon their unneeded images."""
+    async def release_builds(self, repositories: Sequence[str], unused: Sequence[str]) -> None:
+        """Delete the build contexts, the tags in `unused`, and soon the unneeded images."""
 
 
 async def delete_preview_data(
@@ -56,5 +56,5 @@ async def delete_preview_data(
             await data.delete_volume(volume)
         else:
             await data.spare_volume(volume)
-    await data.release_builds(step.Repositories)
+    await data.release_builds(step.Repositories, step.UnusedRepositories)
     return sorted(undecided)

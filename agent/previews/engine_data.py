@@ -12,6 +12,7 @@ from engine.builder.cache.partitions import list_caches
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove as remove_container
+from engine.images.retention import release_repositories
 from engine.volumes.create import remove_label
 from engine.volumes.record import VolumeRecord
 from engine.volumes.remove import remove as remove_volume
@@ -58,8 +59,9 @@ class EngineData:
         """Take the preview's id off a volume."""
         await remove_label(self.containers.volumes, volume.name, PREVIEW_LABEL)
 
-    async def release_builds(self, repositories: Sequence[str]) -> None:
-        """Delete these repositories' build contexts, and soon their unneeded images."""
+    async def release_builds(self, repositories: Sequence[str], unused: Sequence[str]) -> None:
+        """Delete the build contexts, the tags in `unused`, and soon the unneeded images."""
+        await release_repositories(self.containers.images, unused)
         self.images.release(repositories)
         for cache in list_caches(self.builds):  # each scope has its own
             await cache.cache_dirs.drop_deploy_copies(repositories)

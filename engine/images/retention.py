@@ -7,7 +7,7 @@ but trust policies and scopes take it as proof that a registry has the image.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from engine.images.env import ImagesEnv
 from engine.images.record import IndexRecord
@@ -73,3 +73,16 @@ async def stop_keeping(env: ImagesEnv) -> None:
 
 def _is_retention_name(name: str) -> bool:
     return is_retention_tag(name.rpartition(":")[2])
+
+
+async def release_repositories(env: ImagesEnv, repositories: Collection[str]) -> None:
+    """Remove the retention tags in unused repositories from the images that have other names."""
+
+    def is_released(name: str) -> bool:
+        repository = split_namespace(name)[1].rpartition(":")[0]
+        return repository in repositories and _is_retention_name(name)
+
+    names = (env.store.references(image.id) for image in env.store.all())
+    shared = (name for group in names if not all(map(is_released, group)) for name in group)
+    if released := [*filter(is_released, shared)]:
+        await env.store.untag(released)

@@ -39,7 +39,7 @@ jobs:
       - run: pip install --no-deps "$SKEP_WHEEL" h11 msgspec pyyaml wsproto
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - id: deploy
-        run: skep deploy --env "pr-$NUMBER" --prune --replace --markdown "$RUNNER_TEMP/comment.md"
+        run: skep deploy --env "pr-$NUMBER" --ttl 3d --prune --replace --markdown "$RUNNER_TEMP/comment.md"
       - if: always() && steps.deploy.outcome != 'skipped'
         run: python3 ci/comment.py "$NUMBER" "$RUNNER_TEMP/comment.md"
         env:

@@ -32,7 +32,7 @@ preview:
     # The file stays out of the checkout during the build, or it could enter an image.
     - mkdir -p "$CI_PROJECT_DIR.tmp"
     - >-
-      skep deploy --env "pr-$CI_MERGE_REQUEST_IID" --prune --replace
+      skep deploy --env "pr-$CI_MERGE_REQUEST_IID" --ttl 3d --prune --replace
       --markdown "$CI_PROJECT_DIR.tmp/comment-$CI_JOB_ID.md"
   after_script:
     - mv "$CI_PROJECT_DIR.tmp/comment-$CI_JOB_ID.md" comment.md

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from manager.data.operations.steps import run_step
 from manager.feature import FeatureEnv
-from manager.previews.core.members import find_shared_volumes
+from manager.previews.core.members import find_shared_volumes, list_unused_repositories
 from manager.previews.core.progress import describe_removal, explain_activity, list_data_nodes
 from manager.previews.removal import finish_removal, stop_activity
 from manager.state.core.transaction import Transaction
@@ -72,7 +72,7 @@ async def clean_returned_node(env: PreviewsEnv, node_id: str) -> None:
     attempts = 0
     while (node := env.store.view().nodes.get(node_id)) and is_up(node) and node.ended_previews:
         for ended in node.ended_previews:
-            problem = await _clean_node(env, node, ended)
+            problem = await _clean_node(env, node, await _build_step(env, ended))
             if not problem or (attempts >= _QUIET_ATTEMPTS and problem != ended.problem):
                 await env.store.update(partial(_store_node_result, node_id, ended, problem))
         attempts += 1
@@ -83,10 +83,11 @@ async def _clean_nodes(
     env: PreviewsEnv, nodes: Sequence[Node], ended: EndedPreview
 ) -> dict[str, str]:
     remaining, problems = iter(nodes), dict[str, str]()
+    step = await _build_step(env, ended)
 
     async def clean_remaining() -> None:
         for node in remaining:
-            problems[node.id] = await _clean_node(env, node, ended)
+            problems[node.id] = await _clean_node(env, node, step)
 
     async with asyncio.TaskGroup() as group:
         for _ in nodes[:_MAX_CONCURRENT_NODES]:
@@ -94,15 +95,22 @@ async def _clean_nodes(
     return problems
 
 
-async def _clean_node(env: PreviewsEnv, node: Node, ended: EndedPreview) -> str:
-    """Let a node delete a preview's data; return why it has failed, or ""."""
-    step = DeletePreviewData(
-        PreviewID=ended.id, Stack=ended.stack, Repositories=[*ended.repositories]
+async def _build_step(env: PreviewsEnv, ended: EndedPreview) -> DeletePreviewData:
+    unused = list_unused_repositories(await env.store.read_current(), ended.repositories)
+    return DeletePreviewData(
+        PreviewID=ended.id,
+        Stack=ended.stack,
+        Repositories=[*ended.repositories],
+        UnusedRepositories=unused,
     )
+
+
+async def _clean_node(env: PreviewsEnv, node: Node, step: DeletePreviewData) -> str:
+    """Let a node delete a preview's data; return why it has failed, or ""."""
     try:
         if names := await run_step(env.open_stream, node, step, list[str]):
             # A deposed leader fails here, so it cannot miss a service that mounts a volume by now.
-            shared = find_shared_volumes(await env.store.read_current(), ended.stack, names)
+            shared = find_shared_volumes(await env.store.read_current(), step.Stack, names)
             step = replace(step, Deletes={name: name not in shared for name in names})
             names = await run_step(env.open_stream, node, step, list[str])
     except SkepError as error:

@@ -29,6 +29,7 @@ def render_environment(view: View, stack: str) -> EnvironmentStatus | UnsetType:
         Name=latest.environment.Name,
         Addresses=[*dict.fromkeys(addresses)],
         ExpiresAt="" if latest.preview is None else to_api_time(latest.preview.expires_ns),
+        IsBeingRemoved=(latest.preview and latest.preview.is_ending) or UNSET,
     )
 
 

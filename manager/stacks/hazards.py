@@ -31,7 +31,7 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, KEPT_VARIABLES
 from skep.api.errors import InvalidArgument
-from skep.api.types.hazards import Hazard, describe_stop, list_unaccepted
+from skep.api.types.hazards import Hazard, HazardKind, describe_stop, list_unaccepted
 from skep.api.types.stacks import StackDeployRequest
 
 
@@ -71,6 +71,15 @@ def add_deploy_hazards(
     changeset.hazards += iter_backup_hazards(tx, backups, changeset.list_pruned_services(), volumes)
     if hazard := find_checkout_hazard(list_deployed_commits(tx, changeset.stack), request):
         changeset.hazards.append(hazard)
+    if changeset.preview is not None:  # the author of a pull request cannot pass --accept
+        hint = (
+            f". Or start afresh: run `skep stack rm {changeset.stack}`, or close and reopen the "
+            "pull request"
+        )
+        changeset.hazards = [
+            replace(h, Remedy=h.Remedy + hint) if h.Name and h.Kind == HazardKind.DATA else h
+            for h in changeset.hazards
+        ]
 
 
 def add_rollback_hazards(changeset: Changeset, baseline: StackSnapshot) -> None:

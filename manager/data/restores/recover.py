@@ -35,6 +35,8 @@ from manager.state.core.tables import NODES
 from manager.state.objects.node import Node
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import is_down_but_serving
+from manager.state.queries.previews import get_preview_id
+from manager.state.queries.standby_copies import list_standby_copies
 from manager.state.queries.volume_ids import VolumeID, find_backup_record
 from manager.state.refs import resolve
 from manager.tunnel.tunnels import OpenStream
@@ -151,12 +153,31 @@ def _find_groups(
             is_seen = ids <= seen_claim_ids if ids else location.name in seen
             if not is_seen and not find_volume_member(view, location.name, location.owner):
                 group = find_group(view, location, index)
-                groups.append((location, group))
+                if _is_disposable(view, location.owner, group, request):
+                    plan.Warnings.append(
+                        f"the preview {location.owner} has no backup of {location.name}, and stays "
+                        f"down: run `skep stack rm {location.owner}`, and deploy it again"
+                    )
+                else:
+                    groups.append((location, group))
                 seen.update(group.sources)
                 seen_claim_ids.update(claim.id for claim in group.claims)
         plan.Problems.extend(data.problems)
         plan.Warnings.extend(data.warnings)
     return groups
+
+
+def _is_disposable(view: View, stack: str, group: DataGroup, request: RecoveryRequest) -> bool:
+    """Return whether only a preview needs a group's data, and nothing could bring it back."""
+    preview_id = get_preview_id(view, stack)
+    if not preview_id or request.Repository or request.UseCopies:
+        return False
+    return all(slot.stack == stack for slot in group.slots) and all(
+        {copy.preview_id for copy in view.node_volumes.by(volume=name)} == {preview_id}
+        and name not in request.Without
+        and not (find_backup_record(view, name, stack) or list_standby_copies(view, name, stack))
+        for name in group.sources
+    )
 
 
 async def _read_all(

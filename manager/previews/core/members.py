@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any, TypeAlias, TypeVar
 
+from manager.images.core.needed import list_source_ids, list_uses
 from manager.state.core.query import Rows, View
 from manager.state.core.table_types import Table
 from manager.state.core.tables import CONFIGS, SECRETS
@@ -78,3 +79,10 @@ def find_foreign_references(state: State, stack: str) -> set[tuple[str, str]]:
             references |= {("secret", secret.SecretName) for secret in container.Secrets}
             references |= {("config", config.ConfigName) for config in container.Configs}
     return references
+
+
+def list_unused_repositories(view: View, repositories: Collection[str]) -> list[str]:
+    """Return those of a preview's repositories that no service and no rollback needs."""
+    source_ids = list_source_ids(view) if repositories else []
+    used = {use.grant.Repository for id_ in source_ids for use in list_uses(view, id_)}
+    return sorted({*repositories} - used)

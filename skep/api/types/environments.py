@@ -5,7 +5,7 @@ A *preview* is an environment with a time to live. The managers remove it when i
 
 from __future__ import annotations
 
-from msgspec import Struct, field
+from msgspec import UNSET, Struct, UnsetType, field
 
 
 class StackEnvironment(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -30,6 +30,7 @@ class EnvironmentStatus(Struct, frozen=True, kw_only=True):
     Name: str
     Addresses: list[str] = field(default_factory=list)
     ExpiresAt: str = ""
+    IsBeingRemoved: bool | UnsetType = UNSET
 
 
 class PreviewRemoval(Struct, frozen=True, kw_only=True):

@@ -553,12 +553,14 @@ class DeletePreviewData(Struct, frozen=True, kw_only=True, tag=True):
 
     Deletes:       by a volume's name, whether to delete it; False if another stack uses it.
     Repositories:  those of the images that its deploys have built.
+    UnusedRepositories:  those of them that no other stack needs.
     """
 
     PreviewID: Annotated[str, Meta(min_length=1)]
     Stack: str
     Deletes: dict[str, bool] = field(default_factory=dict)
     Repositories: list[str] = field(default_factory=list)
+    UnusedRepositories: list[str] = field(default_factory=list)
 
 
 VolumeStep: TypeAlias = (

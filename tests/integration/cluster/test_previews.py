@@ -24,7 +24,7 @@ name: shop
 x-skep: {environments: {"pr-*": {ttl: 3d}}}
 services:
   web:
-    build: {context: app, args: {BRANCH: "${SKEP_ENV}"}}
+    build: {context: app, args: {BRANCH: "${BRANCH:-$SKEP_ENV}"}}
     command: [sh, -c, "echo ${LIFE:-first} | tee -a /data/index.html; exec httpd -f -h /data"]
     stop_signal: KILL
     volumes: ["rows:/data", "/anonymous"]
@@ -148,6 +148,16 @@ def test_node_that_was_down_deletes_its_part_beside_the_next_preview(swarm, depl
     assert deployer("skep exec --environment pr-8 web cat /data/index.html").split() == ["second"]
     deployer("skep stack rm --env pr-8")
     assert_nothing_left(swarm, "pr-8")
+
+
+def test_image_that_another_stack_runs_loses_only_the_previews_tags(swarm, deployer):
+    deployer("export BRANCH=same; skep deploy --env pr-3; skep deploy --env pr-4")
+
+    deployer("skep stack rm shop-pr-3")
+
+    assert_nothing_left(swarm, "pr-3")
+    assert all("shop-pr-4-web" in json.dumps(host.get("/skep/images")) for host in swarm)
+    deployer("skep stack rm shop-pr-4")
 
 
 def test_fifty_expired_previews_leave_nothing(swarm, deployer):

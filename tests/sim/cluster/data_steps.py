@@ -134,5 +134,5 @@ class PreviewData:
         volume.labels.pop(PREVIEW_LABEL, None)
         self._engine.volumes_changed.notify()
 
-    async def release_builds(self, _repositories) -> None:
+    async def release_builds(self, _repositories, _unused) -> None:
         pass

@@ -229,6 +229,7 @@ async def test_stuck_removal_is_a_finding_and_refuses_deploys(cluster):
     await previews.remove(PREVIEW)
     await asyncio.sleep(310)
 
+    assert (await cluster.request("GET", "/stacks"))[0]["Environment"]["IsBeingRemoved"]
     (problem,) = (await cluster.read_overview()).Problems
     assert (problem.Name, problem.Reason) == (PREVIEW, "removal-stuck")
     assert problem.Message.endswith("w1: Operation not permitted")
@@ -301,3 +302,20 @@ async def test_preview_stays_a_preview_and_has_only_plain_volumes(cluster):
         mount["VolumeOptions"]["DriverConfig"] = driver
         with pytest.raises(ApiError, match="may hold data from before the preview"):
             await previews.send(request)
+
+
+@small
+async def test_recovery_only_warns_of_a_preview_without_backups(cluster):
+    previews = observe(cluster)
+    await cluster.update_node(cluster["m1"], Availability="drain")
+    request = build_request(PREVIEW, DAY_S)
+    request["Spec"]["Services"] = [build_service(APP, [build_mount(DATA, PREVIEW)])]
+    await previews.send(request)
+    await previews.wait_deployed(PREVIEW)
+    cluster["w1"].power_off()
+    await asyncio.sleep(90)
+
+    plan = await cluster.request("POST", "/cluster/recoveries", {"Node": "w1"})
+
+    assert (plan["Problems"], plan["Groups"]) == ([], [])
+    assert f"`skep stack rm {PREVIEW}`" in plan["Warnings"][0]

@@ -5,11 +5,11 @@ from __future__ import annotations
 from http import HTTPStatus
 
 from skep.api.types.environments import PreviewRemoval
-from skep.api.types.stacks import StackSettings
+from skep.api.types.stacks import StackSettings, StackStatus
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_lines
+from skep.client.output.terminal import print_error, print_lines
 
 
 def is_preview(api: ApiClient, stack: str) -> bool:
@@ -40,3 +40,10 @@ def poll_preview_removal(api: ApiClient, stack: str, progress: Progress) -> bool
         progress.warn(f"node {node} was down: it deletes its part of {stack} when it returns")
     progress.log(f"Removed preview {stack}")
     return True
+
+
+def suggest_stacks(api: ApiClient, name: str) -> None:
+    """Name the stacks that run an environment, whose name the user has given as a stack's."""
+    for stack in fetch_if_allowed(api, "/stacks", list[StackStatus]) or ():
+        if stack.Environment and stack.Environment.Name == name and stack.Name != name:
+            print_error(f"{name} is an environment: did you mean `skep stack rm {stack.Name}`?")

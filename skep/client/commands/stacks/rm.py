@@ -25,6 +25,7 @@ from skep.client.commands.stacks.preview_removal import (
     is_preview,
     poll_preview_removal,
     start_preview_removal,
+    suggest_stacks,
 )
 from skep.client.connection.api_client import (
     ApiClient,
@@ -118,6 +119,7 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
         raise refusal  # lists hide another scope's objects, so the stack may still run
     if is_empty:
         print_error(f"Nothing found in stack: {stack}")
+        suggest_stacks(api, stack)
     print_lines(_describe_data(api, stack, services, volumes))
     if errors:
         raise Conflict("\n  ".join([f"stack {stack} was not removed completely:", *errors]))

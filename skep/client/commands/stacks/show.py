@@ -60,6 +60,8 @@ def _format_stack(stack: StackStatus) -> Sequence[str]:
     running = sum(service.RunningTasks for service in stack.Services)
     desired = sum(service.DesiredTasks for service in stack.Services)
     revision = ("-",) * 4 if stack.Revision is None else _format_revision(stack.Revision)[:4]
+    if stack.Environment and stack.Environment.IsBeingRemoved:
+        revision = (revision[0], "removing", *revision[2:])
     return stack.Name, str(len(stack.Services)), f"{running}/{desired}", *revision
 
 

@@ -232,6 +232,7 @@ export interface EnvironmentStatus {
   Name: string;
   Addresses: Array<string>;
   ExpiresAt: string;
+  IsBeingRemoved?: boolean;
 }
 
 export interface FailedTask {

@@ -75,3 +75,13 @@ def test_networks_are_removed_without_the_right_to_inspect_the_stack() -> None:
     denied = 403, {"message": "permission denied"}
 
     assert remove(NONE, denied, NONE, NONE, NONE, NETWORK, (200, {}), NONE) == 0
+
+
+def test_name_of_an_environment_gets_a_hint_at_its_stack(capsys) -> None:
+    stacks = (
+        200,
+        [{"Name": "mall-shop", "Revision": None, "Services": [], "Environment": {"Name": "shop"}}],
+    )
+
+    assert remove(NONE, NOT_FOUND, *4 * [NONE], stacks, NONE) == 0
+    assert "did you mean `skep stack rm mall-shop`?" in capsys.readouterr().err
