@@ -26,7 +26,7 @@ DEPLOYING = status("deploying", "starting")
 def _skip_files(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     request = StackDeployRequest(Spec=StackSpec(Name="shop"))
     loaded = LoadedStack(request.Spec, ())
-    monkeypatch.setattr(stack_deploy, "_build_request", lambda *_: (request, loaded, None, None))
+    monkeypatch.setattr(stack_deploy, "build_request", lambda *_: (request, loaded, None, None))
     monkeypatch.setattr(waiting, "_POLL_S", 0)
     monkeypatch.chdir(tmp_path)
 
