@@ -36,7 +36,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11 msgspec pyyaml wsproto
+      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - id: deploy
         run: skep deploy --env "pr-$NUMBER" --ttl 3d --prune --replace --markdown "$RUNNER_TEMP/comment.md"
@@ -58,7 +58,7 @@ jobs:
     steps:
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11 msgspec pyyaml wsproto
+      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: skep stack rm "shop-pr-$NUMBER"
 
@@ -75,7 +75,7 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11 msgspec pyyaml wsproto
+      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: skep deploy --env staging --prune --queue --markdown "$GITHUB_STEP_SUMMARY"
 
@@ -91,7 +91,7 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11 msgspec pyyaml wsproto
+      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: >-
           skep deploy --env production --from staging --prune --queue --until-paused

@@ -13,7 +13,7 @@ variables:
   id_tokens:
     SKEP_ID_TOKEN: {aud: "https://skep.example.com"}
   before_script:
-    - pip install --no-deps "$SKEP_WHEEL" h11 msgspec pyyaml wsproto
+    - pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
     - skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider gitlab --use
 
 preview:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import importlib.metadata
 import shlex
 import sys
 import tempfile
@@ -73,7 +74,9 @@ def _install_client(folder: Path, libraries: list[str]) -> None:
     """Create a `skep` command that finds only these libraries, as after the job's `pip install`."""
     packages = folder / "packages"
     packages.mkdir(parents=True)
-    for name in ("skep", "protos", *libraries):
+    versions = dict(library.split("==") for library in libraries)
+    assert versions == {name: importlib.metadata.version(name) for name in versions}
+    for name in ("skep", "protos", *versions):
         module = importlib.import_module({"pyyaml": "yaml"}.get(name, name))
         (packages / module.__name__).symlink_to(module.__path__[0])
     (folder / "skep").write_text(
