@@ -30,7 +30,7 @@ from skep.api.types.stacks import (
     StackStatus,
 )
 from skep.client.commands.stacks.environment_status import fetch_deployed_stack
-from skep.client.commands.stacks.format import format_changes, format_plan
+from skep.client.commands.stacks.format import format_changes, format_plan, list_stopped_services
 from skep.client.compose.core.private_values import PrivateValues, contains_any, hide_values
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.exit_codes import ExitCode
@@ -185,15 +185,9 @@ def _choose_headline(verb: str, exit_code: int, status: StackStatus | None) -> s
     if exit_code in _SUCCESSES and verb == "plan":
         return "Plan"
     if exit_code == ExitCode.OK and state in _HEADLINES_BY_STATE:
-        is_down = state is DeployState.DEPLOYED and _list_stopped_services(status)
+        is_down = state is DeployState.DEPLOYED and list_stopped_services(status)
         return "Deployed, but not all services run" if is_down else _HEADLINES_BY_STATE[state]
     return f"The result of the {verb} is unknown"
-
-
-def _list_stopped_services(status: StackStatus | None) -> list[str]:
-    """Return the services without a running task. A deploy without changes waits for none."""
-    services = status.Services if status else ()
-    return [s.Name for s in services if s.DesiredTasks and not s.RunningTasks]
 
 
 def _list_hosts(request: StackDeployRequest) -> list[str]:
@@ -217,7 +211,7 @@ def _list_facts(
     yield f"Stack: {format_code(request.Spec.Name)}{revision}"
     if commit := request.Commit or request.CheckoutCommit:
         yield f"Commit: {format_code(commit)}"
-    if stopped := _list_stopped_services(status):
+    if stopped := list_stopped_services(status):
         yield f"Not running: {format_code(', '.join(stopped))}"
     if status and status.FailedTasks:
         yield f"Failed tasks: {format_code(', '.join(task.Name for task in status.FailedTasks))}"

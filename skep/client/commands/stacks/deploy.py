@@ -14,11 +14,13 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from skep.api.behavior_changes.v0_5 import UNCHANGED_OUTAGES
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.gateway import GatewayStatus
+from skep.api.types.hazards import HazardKind
 from skep.api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
@@ -28,6 +30,7 @@ from skep.api.types.stacks import (
     StackPlan,
     StackRollbackRequest,
     StackSpec,
+    StackStatus,
 )
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.lookup import in_environment
@@ -38,6 +41,7 @@ from skep.client.commands.stacks.format import (
     format_phases,
     format_plan,
     format_rollback_plan,
+    list_stopped_services,
 )
 from skep.client.commands.stacks.hazards import (
     add_accept_flag,
@@ -282,11 +286,8 @@ def _start_and_wait(
     waits_anyway = getattr(args, "until_stable", False)
     if response.IsUnchanged:
         lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]
-        shows_address = (
-            isinstance(body, StackDeployRequest) and body.Environment and not waits_anyway
-        )
-        if shows_address and (status := fetch_deployed_stack(api, stack, response.Revision)):
-            lines += format_environment(status)
+        if isinstance(body, StackDeployRequest):
+            lines += _check_unchanged(api, args, body, response)
     else:
         action = "Undoing" if response.IsAborted else "Deploying"
         lines = [
@@ -300,6 +301,36 @@ def _start_and_wait(
         print_lines(lines)
     target_state = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
     return watch_deploy(api, args, stack, response.Revision, target_state)
+
+
+def _check_unchanged(
+    api: ApiClient,
+    args: argparse.Namespace,
+    request: StackDeployRequest,
+    response: StackDeployResponse,
+) -> list[str]:
+    """Check a stack that its deploy has not changed; return the lines about its environment."""
+    stack = request.Spec.Name
+    if not args.detach:
+        _require_running(api, stack, response)
+    if request.Environment is None or args.until_stable:  # that wait ends with these lines
+        return []
+    status = fetch_deployed_stack(api, stack, response.Revision)
+    return [*format_environment(status)] if status else []
+
+
+def _require_running(api: ApiClient, stack: str, response: StackDeployResponse) -> None:
+    """Fail if a service is down, since a deploy without changes has waited for none."""
+    # The hazard tells an outage from a command that has completed, which has no task either.
+    at_risk = {hazard.Object for hazard in response.Hazards if hazard.Kind == HazardKind.DOWNTIME}
+    if not at_risk or not response.Defaults.includes(UNCHANGED_OUTAGES):
+        return
+    stopped = list_stopped_services(api.get(api_path("stacks", stack), StackStatus))
+    if names := [name for name in stopped if f"service {name}" in at_risk]:
+        raise SkepError(
+            f"stack {stack} has no changes, but no task of {', '.join(names)} runs: "
+            "`skep status` shows the cause"
+        )
 
 
 def _send(

@@ -23,6 +23,7 @@ from skep.api.types.stacks import (
     StackPlan,
     StackRollbackPlan,
     StackServiceStatus,
+    StackStatus,
     TaskForecast,
     WatchState,
     WatchStatus,
@@ -203,3 +204,9 @@ def _quote(title: str, text: str) -> Iterator[str]:
         for line, copies in groupby(text.split("\n")):
             count = len([*copies])
             yield f"    {colored('|', 'dim')} {line}" + (f" ({count} times)" if count > 1 else "")
+
+
+def list_stopped_services(status: StackStatus | None) -> list[str]:
+    """Return the services that should have a running task, and have none."""
+    services = status.Services if status else ()
+    return [s.Name for s in services if s.DesiredTasks and not s.RunningTasks]

@@ -93,3 +93,28 @@ def test_new_label_is_refused_on_an_old_manager(daemon, capsys):
 
     assert main(["stack", "deploy", "shop"]) == 1
     assert "the label skep.database of shop_db needs Skep 0.5.0" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("defaults", "kind", "running", "flag", "exit_code"),
+    [
+        ("0.5.0", "downtime", 0, "-q", 1),
+        ("0.5.0", "downtime", 1, "-q", 0),
+        ("0.5.0", "downtime", 0, "--detach", 0),
+        ("0.5.0", "data", 0, "-q", 0),
+        ("0.4.0", "downtime", 0, "-q", 0),
+    ],
+)
+def test_deploy_without_changes_fails_while_a_service_is_down(
+    daemon, defaults, kind, running, flag, exit_code
+):
+    hazard = {"Kind": kind, "Object": "service shop_web", "Message": "m", "Remedy": "r"}
+    web = {"Name": "shop_web", "Image": "web", "RunningTasks": running, "DesiredTasks": 1}
+    daemon.responses["/stacks/shop"]["Services"] = [web]
+    daemon.responses["/stacks/shop/deploy"] |= {
+        "IsUnchanged": True,
+        "Defaults": defaults,
+        "Hazards": [hazard],
+    }
+
+    assert main(["deploy", "--stack=shop", "--resolve-image=never", flag]) == exit_code
