@@ -20,7 +20,7 @@ def list_files(folders: set[str], pattern: str) -> list[Path]:
 
 
 def test_source_paths_in_docs_and_docstrings_exist() -> None:
-    sources = list_files({*PACKAGES, "bench", "packaging", "tests"}, "*.py")
+    sources = list_files({*PACKAGES, "bench", "examples", "packaging", "tests"}, "*.py")
     endings = {"/".join(path.parts[i:]) for path in sources for i in range(len(path.parts))}
     pages = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *list_files({*PACKAGES, "docs"}, "*.md")]
 
