@@ -124,6 +124,12 @@ configs.ConfigSpec Data Templating: manager/secrets/core/validate
 secrets.SecretReference File SecretID SecretName: agent/executor/core/task_files
 configs.ConfigReference File ConfigID ConfigName: agent/executor/core/task_files
 secrets.FileTarget Name UID GID Mode: agent/executor/core/task_files
+sealed_secrets.SealRequest Name Key Values: manager/secrets/sealed/
+sealed_secrets.ResealRequest Secret HandOver: manager/secrets/sealed/
+sealed_secrets.SealedSecret Name Key File Lines: manager/secrets/sealed/
+sealed_secrets.SealedLine Variable Value Number: manager/secrets/sealed/
+promotion.PromotionRequest From ClusterID Images DryRun: manager/promotion/
+promotion.PromotedImage Service Image NodeID: manager/promotion/
 services.ServiceSpec TaskTemplate Mode: manager/orchestrator/core/
 services.ServiceSpec Networks EndpointSpec: manager/allocator/core/
 services.ServiceSpec UpdateConfig RollbackConfig: manager/orchestrator/core/defaults

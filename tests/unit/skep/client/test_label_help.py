@@ -38,7 +38,7 @@ def test_help_lists_every_label_once(capsys: pytest.CaptureFixture[str]) -> None
 def test_help_lists_the_labels_with_a_prefix(word: str, capsys: pytest.CaptureFixture[str]) -> None:
     names = list_names(show(capsys, word))
 
-    assert names == ["skep.acme.directory", "skep.acme.email", "skep.acme.ca"]
+    assert names == ["skep.acme.directory", "skep.acme.email", "skep.acme.ca", "skep.acme.dns"]
 
 
 def test_help_shows_one_label_in_full(capsys: pytest.CaptureFixture[str]) -> None:

@@ -26,6 +26,7 @@ _VALUES = (
 
 
 def list_errors(text: str) -> list[str]:
+    text = text.replace("!reset ", "")  # an editor checks the value under a tag
     return [error.json_path for error in Draft7Validator(SCHEMA).iter_errors(yaml.safe_load(text))]
 
 
