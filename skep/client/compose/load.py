@@ -1,4 +1,4 @@
-"""Find and read a stack's compose files, and return its spec.
+"""Read a stack's compose files, and return its spec.
 
 Files are read in one of two dialects: that of `docker stack deploy` or that of Compose. An existing
 stack is first read in Docker's dialect, so that Skep and Docker produce the same tasks. If the
@@ -8,8 +8,6 @@ dialect unless its files are written for a swarm, and the choice is stored for l
 
 from __future__ import annotations
 
-import os
-import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -50,8 +48,6 @@ from skep.client.compose.core.report import (
     ComposeError,
     ComposeRequired,
     Dialect,
-    InvalidValue,
-    Location,
     Report,
 )
 from skep.client.compose.core.stack_spec import (
@@ -60,27 +56,24 @@ from skep.client.compose.core.stack_spec import (
     select_profiles,
 )
 from skep.client.compose.core.support import is_written_for_swarm, report_unsupported
-from skep.client.compose.core.values import Scope, Section, Value
-from skep.client.compose.core.yaml_nodes import Node
-from skep.client.compose.environments.selection import Selection, check_sources, load_declarations
+from skep.client.compose.core.values import Scope, Section
+from skep.client.compose.discovery import (
+    COMMAND_LINE,
+    LoadRequest,
+    choose_name,
+    find_project,
+    get_working_directory,
+    split_list,
+    with_environment,
+)
+from skep.client.compose.environments.selection import Selection, check_sources
 from skep.client.compose.environments.survey import isolate_environment
-from skep.client.compose.files import STDIN, Files
+from skep.client.compose.files import Files
 from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project
 from skep.client.compose.sealed_secrets import load_sealed_secrets
-from skep.client.compose.variables import find_dotenv, load_variables
-from skep.client.core.environments import ENVIRONMENT_VARIABLE, Environments
-from skep.client.core.project import ProjectOutline
+from skep.client.core.environments import ENVIRONMENT_VARIABLE
 
-_DEFAULT_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-_OVERRIDE_FILES: Final = (
-    "compose.override.yml",
-    "compose.override.yaml",
-    "docker-compose.override.yml",
-    "docker-compose.override.yaml",
-)
-_STACK_NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
-_COMMAND_LINE: Final = Location("")
 _MEMBER_CONTEXT: Final = str(Path(__file__).parents[2] / "postgres_member")
 
 
@@ -131,10 +124,10 @@ def load_stack(
     environment_name: required if the files declare environments. Its stack replaces `name`.
     ttl_ns: overrides the environment's time to live.
     """
-    cwd = cwd or _get_working_directory(environment)
+    cwd = cwd or get_working_directory(environment)
     files, may_build = files or Files(cwd, stdin), cache(builds_named_images)
-    request = _Request(paths, name, environment, env_files, profiles, cwd, files, may_build)
-    request = _select_environment(request, environment_name, Report(Dialect.COMPOSE))
+    request = LoadRequest(paths, name, environment, env_files, profiles, cwd, files, may_build)
+    request = with_environment(request, environment_name, Report(Dialect.COMPOSE))
     files.text_paths.clear()  # the plan names only the files that the spec comes from
     settings = fetch_settings(_find_name(request))
     if request.selection is None:
@@ -143,7 +136,7 @@ def load_stack(
 
 
 def _load_environment(
-    request: _Request, selection: Selection, settings: StackSettings, ttl_ns: int | None
+    request: LoadRequest, selection: Selection, settings: StackSettings, ttl_ns: int | None
 ) -> LoadedStack:
     check_sources(selection, request.files)
     selected, stored = selection.sources.environment, settings.Environment
@@ -157,7 +150,7 @@ def _load_environment(
     )
 
 
-def _load_in_dialect(request: _Request, settings: StackSettings) -> LoadedStack:
+def _load_in_dialect(request: LoadRequest, settings: StackSettings) -> LoadedStack:
     if not settings.Defaults.includes(COMPOSE_RULES):
         return _load_detecting_dialect(request, settings)
     if settings.IsNew:
@@ -192,136 +185,24 @@ def merge_project(
 
     environment_name: an environment or a declared pattern; None for only the shared files.
     """
-    cwd = _get_working_directory(environment)
+    cwd = get_working_directory(environment)
     files, report = files or Files(cwd, None), Report(Dialect.COMPOSE, has_new_defaults=True)
-    request = _Request(paths, name, environment, env_files, profiles, cwd, files, lambda: True)
+    request = LoadRequest(paths, name, environment, env_files, profiles, cwd, files, lambda: True)
     if environment_name:
-        request = _select_environment(request, environment_name, report, allows_pattern=True)
+        request = with_environment(request, environment_name, report, allows_pattern=True)
     merged = _merge_files(request, report)
     report.check()
     model = select_profiles(merged.model, merged.profiles)[0]
     return MergedProject(model, merged.paths, files, merged.name, request.selection)
 
 
-def open_files(environment: Mapping[str, str], *, may_read_pipes: bool) -> Files:
-    """Return an empty cache of files for the working directory."""
-    return Files(_get_working_directory(environment), None, may_read_pipes=may_read_pipes)
-
-
-def list_environments(
-    files: Files, paths: Sequence[str], environment: Mapping[str, str], env_files: Sequence[str]
-) -> Environments:
-    """Read only the declarations of environments. Errors: ComposeError."""
-    request = _Request(paths, None, environment, env_files, (), files.cwd, files, lambda: True)
-    return load_declarations(files, *_find_shared_files(request)).environments
-
-
-def outline_project(
-    files: Files,
-    paths: Sequence[str],
-    environment: Mapping[str, str],
-    env_files: Sequence[str],
-    environment_name: str | None = None,
-) -> ProjectOutline:
-    """Read only the names of a stack and its services, and check no more. Errors: ComposeError."""
-    report = Report(Dialect.COMPOSE)
-    report.keeps_unset_variables = True
-    request = _Request(paths, None, environment, env_files, (), files.cwd, files, lambda: True)
-    if environment_name:  # a checkout may lack the environment's own files
-        request = _select_environment(request, environment_name, report)
-        paths = [path for path in request.paths if path == STDIN or os.path.exists(path)]
-        request = replace(request, paths=paths, env_files=())
-    paths, scope = _find_project(request, report)
-    documents = [_get_entries(n) for path in paths for n in files.read_yaml(path, _COMMAND_LINE)]
-    services = [entry for d in documents for entry in _get_entries(d.get("services")).items()]
-    has_name = scope.variables.get("COMPOSE_PROJECT_NAME") or any("name" in d for d in documents)
-    return ProjectOutline(
-        stack=_choose_name(request, paths, scope, report),
-        file=files.describe(paths[0]),
-        is_named_after_folder=not (has_name or environment_name),
-        services=frozenset(name for name, _ in services),
-        optional_services=frozenset(n for n, node in services if "profiles" in _get_entries(node)),
-        has_includes=any("include" in document for document in documents),
-    )
-
-
-def _get_entries(node: Node | None) -> dict[str, Node]:
-    content = node.content if node is not None and isinstance(node.content, dict) else {}
-    return {key: value for key, (_, value) in content.items()}
-
-
-@dataclass(frozen=True, slots=True)
-class _Request:
-    paths: Sequence[str]
-    name: str | None
-    environment: Mapping[str, str]
-    env_files: Sequence[str]
-    profiles: Sequence[str]
-    cwd: Path
-    files: Files
-    builds_named_images: Callable[[], bool]
-    selection: Selection | None = None
-    is_preview: bool = False
-
-    def describe_overlays(self) -> list[str]:
-        return [
-            *map(self.files.describe, self.selection.sources.overlays if self.selection else ())
-        ]
-
-    def make_absolute(self, path: str) -> str:
-        return path if path == STDIN else os.path.normpath(self.cwd / path)
-
-
-def _get_working_directory(environment: Mapping[str, str]) -> Path:
-    """Return the logical working directory ($PWD), leaving symlinks unresolved as Docker does."""
-    logical_cwd = Path(environment.get("PWD", ""))
-    is_current = logical_cwd.is_absolute() and logical_cwd.resolve() == Path.cwd()
-    return logical_cwd if is_current else Path.cwd()
-
-
-def _find_shared_files(request: _Request) -> tuple[list[str], Scope]:
-    """Return the compose files without overlays, and a scope with only the shell's variables."""
-    report = Report(Dialect.COMPOSE)
-    report.keeps_unset_variables = True
-    paths = [*map(request.make_absolute, request.paths)] or _find_project(request, report)[0]
-    return paths, Scope(_get_project_directory(request, paths), request.environment)
-
-
-def _get_project_directory(request: _Request, paths: Sequence[str]) -> Path:
-    return request.cwd if paths[0] == STDIN else Path(paths[0]).parent
-
-
-def _select_environment(
-    request: _Request, name: str | None, report: Report, *, allows_pattern: bool = False
-) -> _Request:
-    """Return the request with an environment's stack and sources. Errors: InvalidArgument."""
-    paths, scope = _find_shared_files(request)
-    declarations = load_declarations(request.files, paths, scope)
-    if not declarations.values and not name:
-        return request
-    environment = declarations.environments.require(name, allows_pattern=allows_pattern)
-    if environment.has_pattern and name == environment.key:
-        environment = environment.expand("any")
-    sources = declarations.read_sources(environment, report)
-    paths = [paths[0], *(path for path in paths[1:] if path not in sources.overlays)]
-    extra_env_files = [*map(request.make_absolute, request.env_files)]
-    return replace(
-        request,
-        paths=[*paths, *sources.overlays],
-        name=environment.stack,
-        environment=sources.variables,
-        env_files=[*(sources.env_files or ()), *extra_env_files],
-        selection=Selection(declarations, sources, paths, extra_env_files, Path(scope.directory)),
-    )
-
-
-def _find_name(request: _Request) -> str:
+def _find_name(request: LoadRequest) -> str:
     """Return the stack's name, using Compose's dialect because Docker's has no `name` key."""
     report = Report(Dialect.COMPOSE)
-    return _choose_name(request, *_find_project(request, report), report)
+    return choose_name(request, *find_project(request, report), report)
 
 
-def _load_detecting_dialect(request: _Request, settings: StackSettings) -> LoadedStack:
+def _load_detecting_dialect(request: LoadRequest, settings: StackSettings) -> LoadedStack:
     try:
         return _load(request, settings, Dialect.STACK)
     except ComposeRequired:
@@ -335,7 +216,7 @@ def _load_detecting_dialect(request: _Request, settings: StackSettings) -> Loade
     )
 
 
-def _load_new(request: _Request, settings: StackSettings) -> LoadedStack:
+def _load_new(request: LoadRequest, settings: StackSettings) -> LoadedStack:
     """Load a new stack, which may use either dialect since it has no existing tasks."""
     with suppress(ComposeRequired, ComposeError):
         if _is_for_swarm(request):
@@ -355,7 +236,7 @@ def _load_new(request: _Request, settings: StackSettings) -> LoadedStack:
     )
 
 
-def _is_for_swarm(request: _Request) -> bool:
+def _is_for_swarm(request: LoadRequest) -> bool:
     """Return whether the files are written for a swarm.
 
     Errors: ComposeRequired or ComposeError if `docker stack deploy` would reject them.
@@ -365,7 +246,7 @@ def _is_for_swarm(request: _Request) -> bool:
         return False
     report = Report(Dialect.STACK)
     project = Project(request.files, request.environment, report)
-    model = project.load(*_find_project(request, report), _COMMAND_LINE)
+    model = project.load(*find_project(request, report), COMMAND_LINE)
     apply_label_blocks(model, report, request.describe_overlays())
     return is_written_for_swarm(model)
 
@@ -385,21 +266,21 @@ class _MergedFiles(NamedTuple):
     profiles: Sequence[str]
 
 
-def _merge_files(request: _Request, report: Report) -> _MergedFiles:
+def _merge_files(request: LoadRequest, report: Report) -> _MergedFiles:
     """Find and merge the compose files. The model still has the services of all profiles."""
-    paths, scope = _find_project(request, report)
-    name = _choose_name(request, paths, scope, report)
+    paths, scope = find_project(request, report)
+    name = choose_name(request, paths, scope, report)
     if report.is_compose:
         scope = Scope(scope.directory, overlay({"COMPOSE_PROJECT_NAME": name}, scope.variables))
     project = Project(request.files, request.environment, report)
-    model = project.load(paths, scope, _COMMAND_LINE)
-    profiles = request.profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
+    model = project.load(paths, scope, COMMAND_LINE)
+    profiles = request.profiles or split_list(scope.variables.get("COMPOSE_PROFILES", ""), ",")
     _warn_of_unknown_profiles(model, request.profiles, report)
     apply_label_blocks(model, report, request.describe_overlays())
     return _MergedFiles(name, paths, scope, project, model, profiles)
 
 
-def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> LoadedStack:
+def _load(request: LoadRequest, settings: StackSettings, dialect: Dialect) -> LoadedStack:
     report = Report(
         dialect,
         has_new_defaults=settings.Defaults.includes(COMPOSE_SERVICES),
@@ -475,71 +356,6 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         has_failover,
         sealed=sealed,
     )
-
-
-def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:
-    """Return the compose files' absolute paths, and the project's directory and variables."""
-    variables, paths = request.environment, request.paths
-    env_files = request.env_files or _split(variables.get("COMPOSE_ENV_FILES", ""), ",")
-
-    def add_variables(directory: Path) -> Mapping[str, str]:
-        sources = [request.make_absolute(path) for path in env_files] or find_dotenv(directory)
-        if request.selection is not None:  # an environment has no default env files
-            sources = [*request.env_files]
-        return load_variables(sources, variables, _COMMAND_LINE, request.files, report)
-
-    if not paths:
-        variables = add_variables(request.cwd)
-        separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
-        paths = _split(variables.get("COMPOSE_FILE", ""), separator) or _find_files(request.cwd)
-    paths = [request.make_absolute(path) for path in paths]
-    directory = _get_project_directory(request, paths)
-    return paths, Scope(directory, add_variables(directory))
-
-
-def _split(text: str, separator: str) -> list[str]:
-    return [part.strip() for part in text.split(separator) if part.strip()]
-
-
-def _find_files(cwd: Path) -> list[str]:
-    """Search upward from `cwd` for the default compose file and its override file."""
-    for directory in (cwd, *cwd.parents):
-        main, overrides = (
-            [str(directory / name) for name in names if (directory / name).is_file()]
-            for names in (_DEFAULT_FILES, _OVERRIDE_FILES)
-        )
-        if main:
-            return main[:1] + overrides[:1]
-    raise ComposeError(f"there is no compose.yaml in {cwd} or above it: name a file with -c")
-
-
-def _choose_name(request: _Request, paths: Sequence[str], scope: Scope, report: Report) -> str:
-    name = request.name
-    if name is None:
-        name = (
-            scope.variables.get("COMPOSE_PROJECT_NAME")
-            or _find_declared_name(paths, scope, request.files, report)
-            or re.sub(r"[^-_a-z0-9]", "", scope.directory.name.lower()).lstrip("-_")
-        )
-    if report.keeps_unset_variables and "${" in name:
-        raise ComposeError(f"the stack's name {name} needs a variable that is not set")
-    if not _STACK_NAME.fullmatch(name):
-        raise ComposeError(f"invalid stack name {name!r}: use letters, digits, - and _")
-    return name
-
-
-def _find_declared_name(paths: Sequence[str], scope: Scope, files: Files, report: Report) -> str:
-    """Return the last top-level `name`. It is needed early, since the files can refer to it."""
-    name = ""
-    for path in paths:
-        for node in files.read_yaml(path, _COMMAND_LINE):
-            document = Value(node, Location(files.describe(path)), scope, report)
-            value = dict(document.iterate_entries()).get("name") if document.is_mapping else None
-            try:
-                name = value.as_text() if value and not value.is_null else name
-            except InvalidValue:
-                continue  # the schema reports it
-    return name
 
 
 def _warn_of_unknown_profiles(model: Section, profiles: Sequence[str], report: Report) -> None:

@@ -96,7 +96,7 @@ def find_data_source(args: argparse.Namespace) -> str:
 
 def open_project_files(args: argparse.Namespace, *, may_read_pipes: bool = True) -> Files:
     """Return the command's one cache of files, since a pipe can be read only once."""
-    from skep.client.compose.load import open_files  # noqa: PLC0415 - slow to import
+    from skep.client.compose.outline import open_files  # noqa: PLC0415 - slow to import
 
     files: Files | None = getattr(args, "project_files", None)
     if files is None:
@@ -108,7 +108,7 @@ def find_environments(
     args: argparse.Namespace, variables: Mapping[str, str] = os.environ
 ) -> Environments:
     """Return the environments that the project's files declare. Errors: InvalidArgument."""
-    from skep.client.compose.load import list_environments  # noqa: PLC0415 - slow to import
+    from skep.client.compose.outline import list_environments  # noqa: PLC0415 - slow to import
 
     paths, env_files = getattr(args, "compose_file", ()), getattr(args, "env_file", ())
     try:

@@ -64,7 +64,7 @@ def find_project(
     """
     if (stack := getattr(args, "stack", None)) and not getattr(args, "environment", None):
         return ProjectOutline(stack=stack)
-    from skep.client.compose.load import outline_project  # noqa: PLC0415 - slow to import
+    from skep.client.compose.outline import outline_project  # noqa: PLC0415 - slow to import
 
     paths, env_files = getattr(args, "compose_file", ()), getattr(args, "env_file", ())
     try:
