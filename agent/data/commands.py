@@ -18,7 +18,7 @@ from skep.api.errors import Internal, SkepError
 from skep.api.frames import Stream
 from skep.api.ids import new_id
 from skep.api.recipes.recipe import WARNING_PREFIX
-from skep.api.script_guard import SCRIPT_GUARD
+from skep.api.script_guard import build_guarded_command
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import SWITCHOVER_TIMEOUT_S, FlushTask, RunSwitchover, StepDone
@@ -85,7 +85,7 @@ async def run_in_container(
     Errors:  CommandFailed, and those of `write`.
     """
     request = ExecCreateRequest(
-        Cmd=["sh", "-c", SCRIPT_GUARD + command.script],
+        Cmd=build_guarded_command(command.script),
         Env=[*command.variables],
         AttachStdout=True,
         AttachStderr=True,

@@ -9,7 +9,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_can_exec
 from engine.containers.health import run_unlisted_probe
 from skep.api.errors import SkepError
-from skep.api.script_guard import SCRIPT_GUARD
+from skep.api.script_guard import build_guarded_command
 from skep.process.times import MINUTE_NS
 
 _TIMEOUT_NS: Final = MINUTE_NS
@@ -20,7 +20,7 @@ async def run_script(env: ContainersEnv, container_id: str, script: str) -> int:
     try:
         record = env.store.resolve(container_id)
         check_can_exec(record)
-        probe = Probe(command=["sh", "-c", SCRIPT_GUARD + script], timeout_ns=_TIMEOUT_NS)
+        probe = Probe(command=build_guarded_command(script), timeout_ns=_TIMEOUT_NS)
         exit_code, _ = await run_unlisted_probe(env, record, probe)
     except (SkepError, OSError):
         return NO_EXIT_CODE

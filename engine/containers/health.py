@@ -38,7 +38,7 @@ from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.behavior_changes.v0_4 import EARLY_PROBES
 from skep.api.errors import Internal, InvalidArgument, SkepError
 from skep.api.ids import new_id
-from skep.api.script_guard import SCRIPT_GUARD
+from skep.api.script_guard import is_guarded
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.node_health import NodeProblem
 from skep.process.times import SECOND_NS
@@ -277,7 +277,7 @@ async def _wait_for_probe(
 
 async def _kill_probe(env: ContainersEnv, probe: Probe, pid: int) -> None:
     """Kill a probe. Without the guard, its shell would go on after a child, as in `a || kill 1`."""
-    if any(word.startswith(SCRIPT_GUARD) for word in probe.command):
+    if is_guarded(probe.command):
         await env.runtime.end_script(pid)
     else:
         env.runtime.kill_process_group(pid)

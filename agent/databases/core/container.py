@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from skep.api.first_starts import START_PERIOD_NS
 from skep.api.recipes.declared import DeclaredDatabase
-from skep.api.script_guard import SCRIPT_GUARD
+from skep.api.script_guard import build_guarded_command
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HealthConfig
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -27,7 +27,7 @@ def apply_recipe(
         has_own_period = own.StartPeriod and own.StartPeriod != START_PERIOD_NS
         check = replace(
             own,
-            Test=["CMD", "sh", "-c", SCRIPT_GUARD + database.build_script(recipe.health)],
+            Test=["CMD", *build_guarded_command(database.build_script(recipe.health))],
             Interval=own.Interval or _INTERVAL_NS,
             Retries=own.Retries or _RETRIES,
             StartPeriod=own.StartPeriod if has_own_period else _START_PERIOD_NS,

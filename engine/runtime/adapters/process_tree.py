@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from skep.api.script_guard import SCRIPT_GUARD
+from skep.api.script_guard import is_guarded
 
 _TIMEOUT_S: Final = 10.0
 _REAP_S: Final = 0.02
@@ -31,7 +31,7 @@ def kill_children_first(leader: int) -> None:
     """Kill each process of a session once it has collected its children; finally, all the rest."""
     assert leader > 1, "these sessions are the host's"
     with suppress(OSError):
-        if SCRIPT_GUARD.encode() in Path(f"/proc/{leader}/cmdline").read_bytes():
+        if is_guarded(os.fsdecode(Path(f"/proc/{leader}/cmdline").read_bytes()).split("\0")):
             os.kill(leader, signal.SIGUSR2)
     deadline_s = time.monotonic() + _TIMEOUT_S
     while groups := {-p.group for p in _list_session(leader) if not p.is_zombie}:
