@@ -114,9 +114,9 @@ def to_stack_event(event: StoreEvent) -> ObjectEvent | None:
 
 def _has_step_ended(revision: StackRevision, unready: Sequence[ServiceProgress]) -> bool:
     step = revision.step
-    if _find(unready, ServiceState.FAILED, ServiceState.STOPPING, ServiceState.BACKING_UP):
+    if _find(unready, ServiceState.FAILED, ServiceState.STOPPING):
         return False
-    if any(service.is_copying for service in unready):
+    if any(service.waits_for_data for service in unready):
         return False
     states = {service.state for service in unready if step and service.name in step.services}
     # In the pull step, WAITING counts as done: the image is pulled, and the update comes later.
@@ -127,7 +127,7 @@ def _wait(
     revision: StackRevision, unready: Sequence[ServiceProgress], now_ns: int
 ) -> tuple[StackRevision, int]:
     states = {service.state for service in unready}
-    if ServiceState.BACKING_UP in states or any(service.is_copying for service in unready):
+    if any(service.waits_for_data for service in unready):
         return revision, 0  # it may take hours, and has its own time-outs
     # A service that was created ahead of its step may crash until a later step is applied.
     later = {n for step in revision.next_steps if step.writes for n in step.services}

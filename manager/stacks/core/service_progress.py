@@ -14,7 +14,7 @@ class ServiceProgress(Struct, frozen=True):
     wake_ns:      when its state may change without any change in the store; 0 for never.
     errors:       the newest errors of its tasks.
     was_ready:    it only holds back the deploy's end, and its tasks are not assessed again.
-    is_copying:   it shows a data copy, which holds back the step and has its own time-outs.
+    is_copying:   it shows a data copy.
     """
 
     id: str
@@ -26,3 +26,8 @@ class ServiceProgress(Struct, frozen=True):
     errors: tuple[str, ...] = ()
     was_ready: bool = False
     is_copying: bool = False
+
+    @property
+    def waits_for_data(self) -> bool:
+        """Whether it waits for a backup or a data copy."""
+        return self.is_copying or self.state is ServiceState.BACKING_UP
