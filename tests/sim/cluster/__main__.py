@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import gc
 import os
+import signal
 import sys
 import time
 import traceback
@@ -12,6 +13,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
+from skep.process.linux import set_parent_death_signal
 from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.schedule import (
     DURATION_S,
@@ -84,7 +86,8 @@ def main() -> int:
         os.execve(sys.executable, sys.orig_argv, os.environ | {"PYTHONHASHSEED": "0"})
     options, outcomes = _parse_options(), []
     gc.freeze()
-    with ProcessPoolExecutor(options.jobs) as pool:
+    end_with_parent = partial(set_parent_death_signal, signal.SIGKILL)
+    with ProcessPoolExecutor(options.jobs, initializer=end_with_parent) as pool:
         seeds = range(options.first, options.first + options.seeds)
         for outcome in pool.map(partial(run_seed, options), seeds):
             outcomes.append(outcome)
