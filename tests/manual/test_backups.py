@@ -95,12 +95,17 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
             (o.get("Volumes"), o["Phase"]) == (["shop_rows"], "completed") for o in operations
         )
 
+    def is_idle():
+        operations = manager.get("/cluster/volume-operations")
+        return {o["Phase"] for o in operations} <= {"completed", "failed"}
+
     before = count_backups()
     label("skep.backup.schedule=*/2 * * * * *")
     wait_until(lambda: count_backups() > before, "a scheduled backup", 180)
     label("skep.backup.schedule=off")
     label("skep.backup.keep=1")
     label("skep.backup.trial=off")  # otherwise, the last proven snapshot stays too
+    wait_until(is_idle, "a running trial to release its snapshot", 180)
 
     output = shell.run(manager, example("back-up-data.md", "check"), timeout_s=240)
 

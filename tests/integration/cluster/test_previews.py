@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 
 import pytest
 
@@ -71,8 +72,11 @@ def list_traces(swarm, text):
     targets = [(host, path) for host in swarm for path in NODE_LISTS]
     targets += [(swarm[0], path) for path in CLUSTER_LISTS]
     traces = [(host.hostname, path) for host, path in targets if text in json.dumps(host.get(path))]
-    configs = (file for host in swarm for file in host.root.glob("exec/gateway/**/*.cfg"))
-    return traces + [file for file in configs if text in file.read_text()]
+    for file in (file for host in swarm for file in host.root.glob("exec/gateway/**/*.cfg")):
+        with suppress(FileNotFoundError):  # the gateway deletes a removed route's file
+            if text in file.read_text():
+                traces.append(file)
+    return traces
 
 
 def assert_nothing_left(swarm, text):
