@@ -38,9 +38,13 @@ def hosts(ids):
         target.limit_disk(256)
         create_swarm(hosts, 1, heartbeat="5s")
         load_busybox(hosts)
-        bucket = ("root", "tbf", "rate", "50mbit", "burst", "128k", "latency", "50ms")
-        source.run("tc", "qdisc", "replace", "dev", "eth0", *bucket)
+        limit_link(source)
         yield hosts
+
+
+def limit_link(host, rate="50mbit"):
+    bucket = ("root", "tbf", "rate", rate, "burst", "128k", "latency", "50ms")
+    host.run("tc", "qdisc", "replace", "dev", "eth0", *bucket)
 
 
 def find_data(host, name):
@@ -59,8 +63,12 @@ def create_volume(hosts, name):
 
 
 def start_move(hosts, name):
-    """Start a move, and return its id and the files once a part of them has arrived."""
-    manager, _, target = hosts
+    """Start a move, and return its id and the files once a part of them has arrived.
+
+    The copy is slow until `wait_for_end`, so that it outlasts the test's next steps.
+    """
+    manager, source, target = hosts
+    limit_link(source, "4mbit")
     data = create_volume(hosts, name)
     (data / "rows").write_bytes(random.randbytes(FILE_BYTES))
     operation = manager.skep("volume", "move", "--detach", name, target.hostname).strip()
@@ -73,7 +81,9 @@ def fetch_status(manager, operation):
     return manager.get(f"/cluster/volume-operations/{operation}")
 
 
-def wait_for_end(manager, operation):
+def wait_for_end(hosts, operation):
+    manager, source, _ = hosts
+    limit_link(source)
     wait_until(
         lambda: fetch_status(manager, operation)["Phase"] in ("completed", "failed"), "the end", 150
     )
@@ -106,7 +116,7 @@ def test_files_survive_a_move_into_and_out_of_userns_remap(hosts, ids):
 
 @pytest.mark.parametrize("number", [1, 2], ids=["source", "target"])
 def test_move_completes_after_a_daemon_is_killed_in_mid_copy(hosts, number):
-    manager, victim, name = hosts[0], hosts[number], f"killed-{number}"
+    victim, name = hosts[number], f"killed-{number}"
     operation, expected = start_move(hosts, name)
     programs = list_sandboxed(victim)
 
@@ -115,7 +125,7 @@ def test_move_completes_after_a_daemon_is_killed_in_mid_copy(hosts, number):
     victim.start()
 
     assert programs != []
-    assert wait_for_end(manager, operation) == ("completed", f"{name} is now on host2")
+    assert wait_for_end(hosts, operation) == ("completed", f"{name} is now on host2")
     assert describe_tree(find_data(hosts[2], name)) == expected
 
 
@@ -133,17 +143,17 @@ def test_move_names_a_cut_link_and_completes_when_it_is_back(hosts):
         source.network.heal()
 
     assert message.startswith("host2: ")
-    assert wait_for_end(manager, operation) == ("completed", "cut is now on host2")
+    assert wait_for_end(hosts, operation) == ("completed", "cut is now on host2")
     assert describe_tree(find_data(target, "cut")) == expected
 
 
 def test_disk_that_fills_in_mid_copy_fails_the_move_and_leaves_no_staging_volume(hosts):
-    manager, source, target = hosts
+    _, source, target = hosts
     operation, expected = start_move(hosts, "full")
 
     target.fill_disk()
     try:
-        phase, message = wait_for_end(manager, operation)
+        phase, message = wait_for_end(hosts, operation)
         wait_until(lambda: not list_volumes(target, "skep-staging"), "the clean-up")
     finally:
         target.free_disk()
