@@ -26,13 +26,6 @@ curl -fsS --unix-socket /run/skep.sock http://localhost/services/create \\
 """
 
 
-def test_daemon_serves_the_openapi_document(swarm: Cluster) -> None:
-    document = json.loads(shell.run(swarm[-1], example("api.md", "openapi")))
-
-    validate(document)
-    assert len(index_operations(document)) == len(DOCUMENTED)
-
-
 def test_history_names_the_user_of_the_socket_on_every_manager(swarm: Cluster) -> None:
     managers = [swarm[number] for number in range(MANAGERS)]
     for host in managers:
@@ -42,3 +35,11 @@ def test_history_names_the_user_of_the_socket_on_every_manager(swarm: Cluster) -
 
     remove_services(swarm)
     assert authors == [f"root@{host.hostname}" for host in managers]
+
+
+# The first test's time limit includes the start of the swarm, so this slow one comes last.
+def test_daemon_serves_the_openapi_document(swarm: Cluster) -> None:
+    document = json.loads(shell.run(swarm[-1], example("api.md", "openapi")))
+
+    validate(document)
+    assert len(index_operations(document)) == len(DOCUMENTED)
