@@ -81,9 +81,9 @@ class CopyLoop:
 
     async def run(self) -> None:
         """Plan the copies until cancelled."""
-        view = await self._store.read_current()
+        await self._store.read_current()  # a view kept here would retain removed objects
         if not self._is_loaded:
-            for image in view.local_images.scan():
+            for image in self._store.view().local_images.scan():
                 self._table.put(CopyPlan(image, ()))
             self._is_loaded = True
         filters = WatchFilter(NODES), WatchFilter(ACCESS_SETTINGS)

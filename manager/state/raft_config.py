@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from manager.raft.node import RaftNode
 from manager.state.core.errors import LaggedBehind
+from manager.state.core.query import View
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore
@@ -21,15 +22,16 @@ async def watch_raft_config(store: ReplicatedStore, consensus: RaftNode) -> None
     while True:
         with suppress(LaggedBehind), store.watch(WatchFilter(CLUSTERS)) as changes:
             while True:
-                view = store.view()
-                for cluster in view.clusters:
-                    raft = cluster.spec.Raft
-                    consensus.set_retention(
-                        snapshot_entries=raft.SnapshotInterval,
-                        trailing_entries=raft.LogEntriesForSlowFollowers,
-                    )
-                    if view.schema >= TIMING_SCHEMA:
-                        consensus.set_ticks(
-                            election_tick=raft.ElectionTick, heartbeat_tick=raft.HeartbeatTick
-                        )
+                _apply_settings(store.view(), consensus)
                 await anext(changes)
+
+
+def _apply_settings(view: View, consensus: RaftNode) -> None:
+    for cluster in view.clusters:
+        raft = cluster.spec.Raft
+        consensus.set_retention(
+            snapshot_entries=raft.SnapshotInterval,
+            trailing_entries=raft.LogEntriesForSlowFollowers,
+        )
+        if view.schema >= TIMING_SCHEMA:
+            consensus.set_ticks(election_tick=raft.ElectionTick, heartbeat_tick=raft.HeartbeatTick)

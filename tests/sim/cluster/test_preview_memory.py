@@ -10,7 +10,7 @@ from tests.sim.cluster.test_previews import observe, small
 
 PREFIX = "blog-expired-"
 # Each has a fixed limit, or is replaced by the next change.
-BOUNDED = {"_UndoRecord.changes", "Scheduler._requirements", "NodeSet._node_trees", "_Round.dirty"}
+BOUNDED = {"Scheduler._requirements", "NodeSet._node_trees", "_Round.dirty"}
 
 
 def list_instances():
