@@ -9,13 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from skep.client.compose.core.report import (
-    ComposeError,
-    Dialect,
-    InvalidValue,
-    Location,
-    Report,
-)
+from skep.client.compose.core.report import ComposeError, Dialect, InvalidValue, Location, Report
 from skep.client.compose.core.values import Scope, Value
 from skep.client.compose.environments.selection import Selection, load_declarations
 from skep.client.compose.files import STDIN, Files

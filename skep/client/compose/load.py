@@ -44,12 +44,7 @@ from skep.client.compose.core.merge import remove_duplicates
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.plan_notes import add_files_note, add_service_notes
 from skep.client.compose.core.private_values import PrivateValues
-from skep.client.compose.core.report import (
-    ComposeError,
-    ComposeRequired,
-    Dialect,
-    Report,
-)
+from skep.client.compose.core.report import ComposeError, ComposeRequired, Dialect, Report
 from skep.client.compose.core.stack_spec import (
     convert_stack,
     iterate_file_references,

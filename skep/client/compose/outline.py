@@ -6,10 +6,7 @@ import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from skep.client.compose.core.report import (
-    Dialect,
-    Report,
-)
+from skep.client.compose.core.report import Dialect, Report
 from skep.client.compose.core.yaml_nodes import Node
 from skep.client.compose.discovery import (
     COMMAND_LINE,
