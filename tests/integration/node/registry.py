@@ -60,12 +60,13 @@ class RegistryServer:
         layers: Sequence[bytes],
         *,
         compress: bool = True,
+        level: int = 1,
         architecture: str = "amd64",
         config: dict[str, object] | None = None,
     ) -> PushedImage:
         """Push an image of tar layers through the registry API, without using Skep's client."""
         raw = image_config(ImageSpec([], layers, config or {}, architecture))
-        blobs = [gzip.compress(layer, 1, mtime=0) if compress else layer for layer in layers]
+        blobs = [gzip.compress(layer, level, mtime=0) if compress else layer for layer in layers]
         kind = "application/vnd.docker.image.rootfs.diff.tar" + (".gzip" if compress else "")
         manifest = {
             "schemaVersion": 2,
@@ -82,7 +83,7 @@ class RegistryServer:
         }
         document = json.dumps(manifest).encode()
         self.push_manifest(name, tag, document, DOCKER_MANIFEST)
-        layers_digests = [digest_of(blob) for blob in blobs]
+        layers_digests = [layer["digest"] for layer in manifest["layers"]]
         return PushedImage(digest_of(document), len(document), digest_of(raw), layers_digests)
 
     def push_index(self, name: str, tag: str, images: dict[str, PushedImage]) -> str:
