@@ -9,7 +9,7 @@ WORKERS ?= 4
 TEST_TIMEOUT = 85m
 SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "$$docker"):$$PATH";
-RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 $(TEST_TIMEOUT) $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
+RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 150 $(TEST_TIMEOUT) $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
 	--strict-skips --check-leftovers=/run --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
 NPM_RUN = npm --prefix skep/dashboard/web --no-update-notifier run
 TYPE_PACKAGING = MYPYPATH=packaging $(BIN)/mypy -p reference -p site_hooks
@@ -54,7 +54,7 @@ test-environment:
 test: test-environment ## run the unit tests and each feature's main tests; TESTS=... for others
 	@$(RUN_TESTS) $(if $(filter-out tests,$(TESTS)),,--main-tests) $(TESTS)
 
-test-all: TEST_TIMEOUT = 3h
+test-all: TEST_TIMEOUT = 6h
 test-all: test-environment ## run all tests, also upgrades, packages and the releases' manuals
 	@$(RUN_TESTS) $(TESTS)
 

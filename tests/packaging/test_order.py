@@ -42,3 +42,19 @@ def test_main_tests_of_one_shape_form_a_group_with_rising_heartbeats(tmp_path, t
     first_files = [file for worker, file in results if worker == workers["e_default"]][:2]
     assert first_files == ["e_default", "b_patient"]
     assert workers["c_managers"] != workers["e_default"]
+
+
+def test_main_tests_have_only_the_first_of_slow_cases(tmp_path):
+    test = "@pytest.mark.parametrize('number', [1, 2])\ndef test_{}(number): pass\n"
+    slow_test = f"@pytest.mark.slow_cases\n{test}"
+    (tmp_path / "test_cases.py").write_text(
+        "import pytest\n" + slow_test.format("a") + test.format("b") + slow_test.format("c")
+    )
+    options = ("-ptests.suite.tiers", "--main-tests", "--collect-only", "-q")
+
+    output = subprocess.check_output(
+        [sys.executable, "-m", "pytest", *options, f"--rootdir={tmp_path}", tmp_path],
+        cwd=ROOT, env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}, text=True,
+    )  # fmt: skip
+
+    assert re.findall(r"::test_(.*)", output) == ["a[1]", "b[1]", "b[2]", "c[1]"]

@@ -130,6 +130,7 @@ def operations(draw: st.DrawFn) -> Operation:
     return swap(expected, value, begin, end, is_done=is_done)
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(300))
 @given(st.lists(operations(), max_size=6))
 def test_checker_agrees_with_brute_force_on_small_histories(history: list[Operation]) -> None:

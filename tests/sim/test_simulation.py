@@ -17,6 +17,7 @@ _SEEDS_PER_TEST = 25
 _MAX_SEEDS_PER_MUTATION = 1000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "first",
     [
@@ -41,6 +42,7 @@ def test_mutation_is_detected(mutation: Mutation, monkeypatch: pytest.MonkeyPatc
     assert any(_fails(seed, mutation, monkeypatch) for seed in range(1, _MAX_SEEDS_PER_MUTATION))
 
 
+@pytest.mark.slow
 def test_equal_seeds_give_equal_runs() -> None:
     """A failure can be reproduced from its seed."""
     runs = [Cluster(7, plan_for_seed(7)) for _ in range(2)]

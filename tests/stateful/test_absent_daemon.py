@@ -58,6 +58,7 @@ def has_updated_task(machine):
     )
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("kind", ["plain", "auto-rollback", "canary", "blue-green", "global"])
 def test_update_waits_for_the_node_and_then_completes(machine, kind):
     cluster = machine.cluster

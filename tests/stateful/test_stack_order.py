@@ -74,6 +74,7 @@ def shop() -> Iterator[Shop]:
     assert violations == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("services", "cause"),
     [
@@ -192,6 +193,7 @@ def test_service_update_keeps_the_default_order_and_waits_for_the_port(shop: Sho
     assert PORT_TIMEOUT_LABEL in shop.running("shop_web")[0].service_labels
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", StackDefaults)
 def test_immediate_rollback_replaces_all_slots_at_once(shop: Shop, defaults: StackDefaults) -> None:
     slow = UpdateConfig(Parallelism=1, Delay=60 * SECOND_NS)

@@ -93,6 +93,7 @@ def simulate(cluster, seed):
     return cluster.storage.violations
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(8, 200))]
 )

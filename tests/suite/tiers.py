@@ -1,6 +1,7 @@
 """Select the tests of `make test`: those of tests/main_tests.toml, and all without daemons.
 
-Of the latter, tests with the mark `slow` are left to `make test-all`.
+Of the latter, `make test-all` alone runs the tests with the mark `slow`, and all cases but the
+first of those with the mark `slow_cases`.
 """
 
 from __future__ import annotations
@@ -40,12 +41,19 @@ class _MainTests:
         return True if is_slow and collection_path not in self._files else None
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        items[:] = filter(self._is_selected, items)
+        later_cases = _find_later_cases(items)
+        items[:] = [item for item in items if item not in later_cases and self._is_selected(item)]
 
     def _is_selected(self, item: pytest.Item) -> bool:
         if is_in_slow_folder(item.path):
             return bool(self._entries & list_entries(item.nodeid))
         return item.get_closest_marker("slow") is None
+
+
+def _find_later_cases(items: list[pytest.Item]) -> set[pytest.Item]:
+    cases = [item for item in items if item.get_closest_marker("slow_cases")]
+    first_cases = {case.nodeid.partition("[")[0]: case for case in reversed(cases)}
+    return set(cases) - set(first_cases.values())
 
 
 def list_entries(test_id: str) -> set[str]:

@@ -72,6 +72,7 @@ async def create_cron_job(cluster, schedule):
     return lambda: get_store(cluster).view().services.get(job_id).job.iteration
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("offset_s", [900, -3 * DAY_S])
 @simulated(managers=1, workers=2)
 async def test_deploy_survives_a_jump_of_the_leaders_clock(cluster, offset_s):

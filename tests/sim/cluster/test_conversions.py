@@ -243,6 +243,7 @@ async def test_every_single_server_after_a_group_is_a_successor_and_no_other_tas
     assert seen == [[False], [False] * 3, [True], [True], [False] * 3]
 
 
+@pytest.mark.slow
 @three_nodes
 async def test_update_that_only_omits_the_group_is_refused(cluster):
     await deploy(cluster, **SINGLE)

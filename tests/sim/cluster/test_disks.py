@@ -26,6 +26,7 @@ async def create_config(cluster, via=None):
     await cluster.request("POST", "/configs/create", {"Name": "c", "Data": b"x"}, via=via)
 
 
+@pytest.mark.slow_cases
 @BROKEN
 @simulated(managers=3)
 async def test_idle_leader_with_a_broken_disk_is_named_and_replaced(cluster, state):
@@ -51,6 +52,7 @@ async def test_worker_with_a_broken_disk_is_named_and_keeps_its_containers(clust
         await wait_converged(cluster, shop)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("managers", [1, 2])
 def test_leader_that_has_no_successor_stays_and_names_its_hung_disk(managers):
     @simulated(managers=managers, workers=1)
@@ -111,6 +113,7 @@ async def test_node_with_a_hung_disk_keeps_a_session_that_brings_settings_to_sto
     assert await wait_until(lambda: len(cluster["w1"].node.state.managers) == 2, 15)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("mode", "mounts", "expected"),
     [

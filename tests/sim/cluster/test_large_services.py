@@ -12,6 +12,7 @@ SIZE = 200
 
 
 # With so few tasks, a later step of a canary often changes all weights.
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("scenario", ["canary, first step", "job", "rebalance"])
 def test_no_loop_reads_the_whole_service_in_a_step(
     scenario: str, monkeypatch: pytest.MonkeyPatch

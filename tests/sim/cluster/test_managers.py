@@ -27,6 +27,7 @@ async def list_configs(cluster, via):
     return [config["Spec"]["Name"] for config in await cluster.request("GET", "/configs", via=via)]
 
 
+@pytest.mark.slow
 @simulated(managers=5)
 async def test_five_managers_tolerate_two_failures_and_lose_their_quorum_at_three(cluster):
     leader, (second, third, fourth, fifth) = cluster.leader, list_followers(cluster)
@@ -47,6 +48,7 @@ async def test_five_managers_tolerate_two_failures_and_lose_their_quorum_at_thre
     assert await list_configs(cluster, leader) == ["kept"]
 
 
+@pytest.mark.slow
 @simulated()
 async def test_partitioned_leader_is_replaced_and_serves_no_stale_read(cluster):
     leader = cluster.leader
@@ -62,6 +64,7 @@ async def test_partitioned_leader_is_replaced_and_serves_no_stale_read(cluster):
     assert {await cluster.read_node_state(machine) for machine in cluster.machines} == {"ready"}
 
 
+@pytest.mark.slow
 @simulated()
 async def test_follower_that_is_cut_off_does_not_depose_the_leader(cluster):
     leader, follower = cluster.leader, list_followers(cluster)[0]
@@ -76,6 +79,7 @@ async def test_follower_that_is_cut_off_does_not_depose_the_leader(cluster):
     assert (cluster.leader, read_term(follower)) == (leader, term)
 
 
+@pytest.mark.slow
 @simulated()
 async def test_frequent_elections_are_a_finding(cluster):
     for _ in range(3):
@@ -87,6 +91,7 @@ async def test_frequent_elections_are_a_finding(cluster):
     assert "frequent-elections" in {problem.Reason for problem in overview.Problems}
 
 
+@pytest.mark.slow
 @simulated(workers=1)
 async def test_manager_that_missed_a_promotion_follows_the_promoted_node(cluster):
     absent, promoted = cluster["m3"], cluster["w1"]
@@ -131,6 +136,7 @@ async def test_promotion_is_completed_after_a_power_cut_between_its_log_and_its_
     assert promoted in cluster.list_managers()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("has_restart", [False, True])
 @simulated()
 async def test_manager_that_could_not_store_its_demotion_is_promoted_again(cluster, has_restart):

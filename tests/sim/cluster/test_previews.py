@@ -87,6 +87,7 @@ async def test_restored_cluster_renews_its_previews(cluster):
     assert not await wait_until(lambda: not cluster.list_running(APP), 39)
 
 
+@pytest.mark.slow
 @small
 async def test_failed_first_deploy_expires(cluster):
     previews = observe(cluster)
@@ -97,6 +98,7 @@ async def test_failed_first_deploy_expires(cluster):
     await assert_removed(cluster, previews)
 
 
+@pytest.mark.slow
 @small
 async def test_volumes_expire_after_docker_stack_rm(cluster):
     previews = observe(cluster)
@@ -108,6 +110,7 @@ async def test_volumes_expire_after_docker_stack_rm(cluster):
     await assert_removed(cluster, previews)
 
 
+@pytest.mark.slow
 @small
 async def test_volumes_of_a_pruned_service_expire(cluster):
     previews = observe(cluster)
@@ -121,6 +124,7 @@ async def test_volumes_of_a_pruned_service_expire(cluster):
     await assert_removed(cluster, previews)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("delay_s", [0, 0.5, 30])
 @small
 async def test_removal_ends_a_move_and_deletes_its_copies(cluster, delay_s):
@@ -136,6 +140,7 @@ async def test_removal_ends_a_move_and_deletes_its_copies(cluster, delay_s):
     assert [name for m in cluster.machines for name in m.engine.volumes] == [EXTERNAL]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("delay_s", [0, 2, 4])
 @small
 async def test_removal_ends_a_deploy_in_progress(cluster, delay_s):
@@ -196,6 +201,7 @@ async def test_name_is_reused_while_its_node_is_down_which_cleans_up_on_its_retu
     assert not any(task["Status"].get("Err") for task in await cluster.request("GET", "/tasks"))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("jump_s", "reboots"), [(3 * DAY_S, False), (240, True), (-1800, False)])
 @simulated(spec=SLOW_RAFT)
 async def test_jump_of_all_clocks_and_a_new_leader_leave_the_time_to_live(cluster, jump_s, reboots):
@@ -216,6 +222,7 @@ async def test_jump_of_all_clocks_and_a_new_leader_leave_the_time_to_live(cluste
     assert await wait_until(lambda: DATA not in previews.list_volumes(PREVIEW), 170)
 
 
+@pytest.mark.slow
 @small
 async def test_stuck_removal_is_a_finding_and_refuses_deploys(cluster):
     class Undeletable(dict):
@@ -239,6 +246,7 @@ async def test_stuck_removal_is_a_finding_and_refuses_deploys(cluster):
     await assert_removed(cluster, previews)
 
 
+@pytest.mark.slow
 @small
 async def test_node_rejects_an_earlier_volume_that_it_has_not_reported(cluster):
     previews = observe(cluster)

@@ -81,6 +81,7 @@ async def list_findings(cluster):
     return [(f.Level, f.Message) for f in findings if f.Reason == "not-answering"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("both", "mistake", "cause"),
     [
@@ -107,6 +108,7 @@ async def test_bad_release_fails_while_the_old_release_serves(cluster, both, mis
         assert cause in await deploy(cluster, **both, **mistake)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("old", "new"),
     [
@@ -130,6 +132,7 @@ async def test_good_release_gets_traffic_once_it_answers(cluster, old, new):
     assert await list_findings(cluster) == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "options",
     [{"labels": {"skep.http.port": "8000"}, "ports": [9000]}, {"labels": CANARY}],
@@ -212,6 +215,7 @@ async def test_existing_service_on_loopback_is_only_reported_with_old_defaults(c
     assert await list_findings(cluster) == [("error", f"task site_web.1 {fault}")]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("options", "level"),
     [
@@ -228,6 +232,7 @@ async def test_unused_published_port_is_only_a_warning_with_old_defaults(cluster
     assert [found for found, _ in await list_findings(cluster)] == [level]
 
 
+@pytest.mark.slow
 @simulated(managers=1)
 async def test_move_to_a_unix_socket_names_the_label_that_allows_it(cluster):
     web = {"ports": [], "container": {"Args": ["gunicorn", "app"]}}
@@ -264,6 +269,7 @@ async def test_label_switches_the_check_off(cluster):
     assert await list_findings(cluster) == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("options", "requests"),
     [
@@ -283,6 +289,7 @@ async def test_only_web_ports_get_a_request(cluster, options, requests):
     assert [container.requests for _, container in cluster.list_running()] == [requests]
 
 
+@pytest.mark.slow
 @simulated(managers=1)
 async def test_crash_after_the_monitor_period_fails_a_deploy_that_still_runs(cluster):
     await deploy(cluster, build_service("worker", ports=[]))
@@ -313,6 +320,7 @@ async def test_rollback_does_not_need_a_port_that_only_the_later_release_opened(
     assert [c.variables["BIND"] for _, c in cluster.list_running()] == ["0.0.0.0:8000"]
 
 
+@pytest.mark.slow
 @simulated(workers=1)
 async def test_baseline_outlasts_the_leader_and_the_daemons(cluster):
     await deploy(cluster)
@@ -323,6 +331,7 @@ async def test_baseline_outlasts_the_leader_and_the_daemons(cluster):
     assert "status 500" in await deploy(cluster, STATUS=500)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("options", "prefix"),
     [
@@ -340,6 +349,7 @@ async def test_first_deploy_on_loopback_fails(cluster, options, prefix):
     assert cluster.list_running() == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("options", "min_s", "max_s"),
     [
@@ -358,6 +368,7 @@ async def test_first_deploy_waits_only_while_on_loopback(cluster, options, min_s
     assert min_s < asyncio.get_running_loop().time() - started_s < max_s
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("defaults", "bind", "wait_s"), [("0.4.0", "", 50), ("0.5.0", "0.0.0.0:5432", 70)]
 )

@@ -62,6 +62,7 @@ async def test_unanswered_probe_makes_the_role_unknown_and_ends_no_task(cluster)
     assert cluster.list_running() == before
 
 
+@pytest.mark.slow
 @simulated()
 async def test_role_is_unknown_without_a_daemon_and_probed_anew_after_its_restart(cluster):
     group = await create_group(cluster)
@@ -76,6 +77,7 @@ async def test_role_is_unknown_without_a_daemon_and_probed_anew_after_its_restar
     assert await read_roles(cluster) == ["synced", "synced", "primary"]
 
 
+@pytest.mark.slow
 @simulated()
 async def test_nodes_are_sent_the_primary_also_while_its_daemon_is_away(cluster):
     ports = [{"TargetPort": 5432, "PublishedPort": 5432}]
@@ -112,6 +114,7 @@ def build_stack_group(**variables):
     return spec
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=2)
 async def test_deploy_fails_without_a_primary(cluster):
     reason = await deploy(cluster, build_stack_group(NEVER_PRIMARY=1))
@@ -119,6 +122,7 @@ async def test_deploy_fails_without_a_primary(cluster):
     assert "no member is the primary" in reason
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("condition", ["started", "healthy"])
 @simulated(managers=1, workers=2)
 async def test_dependent_starts_once_there_is_a_primary(cluster, condition):
@@ -133,6 +137,7 @@ async def test_dependent_starts_once_there_is_a_primary(cluster, condition):
     assert len(cluster.list_running("web")) == 1
 
 
+@pytest.mark.slow
 @simulated()
 async def test_dependent_is_deployed_while_a_member_is_down(cluster):
     labels, group = {"skep.depends_on": "db:healthy"}, cluster.world.groups["site_db"]

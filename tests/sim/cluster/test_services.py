@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from manager.orchestrator.drain.core.status import describe_drain
 from skep.api.types.tasks import TaskState
 from tests.sim.cluster import faults
@@ -53,6 +55,7 @@ async def test_label_update_replaces_no_container(cluster):
     assert len(await cluster.request("GET", "/tasks")) == 2
 
 
+@pytest.mark.slow
 @simulated()
 async def test_update_completes_after_the_leader_is_killed(cluster):
     await create(cluster, "web", 6, update={"Parallelism": 1, "Delay": SECOND_NS})
@@ -68,6 +71,7 @@ async def test_update_completes_after_the_leader_is_killed(cluster):
     assert len({container.spec.name.split(".")[1] for _, container in cluster.list_running()}) == 6
 
 
+@pytest.mark.slow
 @simulated()
 async def test_orderly_restart_of_the_leader_keeps_tasks_and_a_paused_update(cluster):
     await create(cluster, "idle", 3)

@@ -76,6 +76,7 @@ async def test_deploy_waits_for_a_migration_whose_daemon_is_away_under_a_new_lea
     assert list_runs(cluster, container.image) == [container]
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_migration_whose_daemon_is_away_outlasts_drain_replace_and_rollback(cluster):
     shop, container = await start_migration(cluster, 500)

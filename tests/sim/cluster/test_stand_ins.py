@@ -86,6 +86,7 @@ async def test_lost_leader_gets_a_stand_in(cluster):
     assert await wait_until(lambda: len(list_running(cluster)) == 3, 6)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("labels", [{}, {"skep.rebalance": "auto"}])
 @simulated(managers=1, workers=2)
 async def test_returning_node_keeps_its_task_and_the_stand_in_is_removed(cluster, labels):
@@ -189,6 +190,7 @@ async def test_stable_and_canary_tasks_get_stand_ins_of_their_own_version(cluste
     assert await wait_until(lambda: list_running(cluster) == before, 20)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("order", ["start-first", "stop-first"])
 @simulated(managers=1, workers=2)
 async def test_update_replaces_both_a_task_and_its_stand_in(cluster, order):

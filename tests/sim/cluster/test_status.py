@@ -14,6 +14,7 @@ from tests.sim.cluster.status import check_recovery, watch_status
 LONG_HEARTBEAT = {"Dispatcher": {"HeartbeatPeriod": 30 * 10**9}}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("returning", [("m1",), ("m1", "w1")])
 @simulated(managers=1, workers=1, spec=LONG_HEARTBEAT)
 async def test_status_is_not_clean_after_a_power_cut_until_the_tasks_run(cluster, returning):
@@ -33,6 +34,7 @@ async def test_status_is_not_clean_after_a_power_cut_until_the_tasks_run(cluster
     assert bool((await cluster.read_overview()).Problems) == ("w1" not in returning)
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1, spec=LONG_HEARTBEAT)
 async def test_frozen_daemon_is_unknown_long_before_its_heartbeat_is_missed(cluster):
     _, oracle = await install_shop(cluster)
@@ -55,6 +57,7 @@ async def test_frozen_daemon_is_unknown_long_before_its_heartbeat_is_missed(clus
     await check_recovery(cluster, oracle)
 
 
+@pytest.mark.slow
 @simulated(managers=3)
 async def test_lost_node_is_one_entry_that_begins_with_its_harm(cluster):
     await install_shop(cluster)
@@ -72,6 +75,7 @@ async def test_lost_node_is_one_entry_that_begins_with_its_harm(cluster):
     assert wrong[2].split()[:2] == ["-", f"service/{DATABASE}:"]
 
 
+@pytest.mark.slow
 @simulated(managers=3)
 async def test_hung_disk_has_its_database_and_its_lost_vote_as_effects(cluster):
     await install_shop(cluster)
@@ -104,6 +108,7 @@ async def test_giving_up_data_is_not_suggested_while_its_node_restarts(cluster):
     assert "volume release" not in tasks
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_database_that_died_with_its_disk_is_not_blamed_on_a_rotation(cluster):
     await cluster.update_node(cluster["m1"], Availability="pause")

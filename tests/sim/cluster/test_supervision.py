@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.oracle import Rule
@@ -11,6 +13,7 @@ from tests.sim.cluster.world import wait_until
 OBSERVATION_S = 20
 
 
+@pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_each_loop_of_node_and_leader_restarts_and_shows_in_status(cluster):
     shop, oracle = await install_shop(cluster)

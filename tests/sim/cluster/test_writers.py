@@ -65,6 +65,7 @@ async def test_revived_container_of_an_ended_task_is_reported_and_keeps_running(
     assert cluster.list_running() == [(machine, container)]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("strategy", ["rolling", "canary"])
 @simulated(managers=1)
 async def test_web_and_worker_write_together_through_an_overlapping_update(cluster, strategy):

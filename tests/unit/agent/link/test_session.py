@@ -407,6 +407,7 @@ async def test_nodes_of_a_large_cluster_send_no_pings(harness: SessionHarness) -
     assert (harness.managers[ONE].ping_count, len(harness.managers[ONE].heartbeats)) == (0, 2)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("cut_s", [1, 3.3, 7.9, 10, 10.2, 150])
 @pytest.mark.parametrize("fault", ["silent", "closed"])
 async def test_node_registers_within_a_second_after_its_link_returns(

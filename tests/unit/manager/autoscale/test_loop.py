@@ -102,6 +102,7 @@ def test_new_leader_waits_one_window_before_it_scales_down(sim):
     assert 60 <= sim.run(100, until=lambda: sim.replicas < 8) <= 75
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("metric", ["cpu", "memory"])
 @pytest.mark.parametrize(
     "labels", [{}, CANARY, BLUE_GREEN], ids=["rolling", "canary", "blue-green"]
@@ -120,6 +121,7 @@ def test_idle_service_does_not_grow_during_an_update(sim, metric, labels):
     assert sim.history == [4]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("labels", [CANARY, BLUE_GREEN], ids=["canary", "blue-green"])
 def test_rollout_scales_on_the_total_load_and_keeps_its_step(sim, labels):
     policy = {**CPU, "down-window": "20s"}
@@ -141,6 +143,7 @@ def test_rollout_scales_on_the_total_load_and_keeps_its_step(sim, labels):
     assert min(sim.replicas, sim.running) >= replicas
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("metric", ["cpu", "memory"])
 def test_new_tasks_that_crash_do_not_drive_the_count_to_the_maximum(sim, metric):
     sim.deploy(stack_spec({"max": 50, metric: "50%"}, replicas=2))

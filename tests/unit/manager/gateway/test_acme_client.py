@@ -104,6 +104,7 @@ async def test_pebble_issues_for_a_new_leader_and_names_the_reason_of_a_failure(
     assert "(malformed)" in invalid
 
 
+@pytest.mark.slow
 @needs_pebble
 async def test_renewal_succeeds_once_pebble_is_back(pebble_cluster):
     cluster, pebble = pebble_cluster
@@ -125,6 +126,7 @@ async def test_renewal_succeeds_once_pebble_is_back(pebble_cluster):
     await cluster.until(lambda: cluster.services.advance(0.1) or cluster.served() != first)
 
 
+@pytest.mark.slow
 @needs_pebble
 def test_directory_with_an_unknown_ca_is_refused():
     with pebble_on_loopback(1) as pebble, pytest.raises(AcmeError, match=f"TLS to .*{CA}"):
@@ -228,6 +230,7 @@ def test_renewal_names_the_replaced_certificate_unless_the_ca_refuses(has_ari, p
         assert int.from_bytes(serial, signed=True) == certificate.serial_number
 
 
+@pytest.mark.slow
 @needs_pebble
 async def test_pebble_accepts_a_renewal_that_names_its_certificate(pebble_cluster):
     cluster, _ = pebble_cluster

@@ -227,6 +227,7 @@ async def test_on_fail_pause_keeps_new_tasks_without_traffic_until_resume() -> N
         await cluster.settle(lambda: rollout(cluster, service_id).share == 25)
 
 
+@pytest.mark.slow_cases
 async def test_step_duration_holds_with_a_leader_whose_clock_is_behind() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="canary", steps="25:60s,50:pause")
@@ -372,6 +373,7 @@ async def test_max_failure_ratio_applies_to_new_tasks() -> None:
         await wait_for_state(cluster, service_id, R.ABORTED)
 
 
+@pytest.mark.slow_cases
 async def test_unschedulable_canary_continues_once_a_node_matches() -> None:
     async with service_cluster() as cluster:
         labels = {"strategy": "canary", "steps": "25:1s,100", "bake": "1s"}

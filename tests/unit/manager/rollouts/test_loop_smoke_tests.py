@@ -76,6 +76,7 @@ async def end_test(cluster: ServiceCluster, job_id: str, state: TaskState) -> No
     await cluster.agents[task.node_id].report(task.id, state)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("on_fail", ["abort", "pause"])
 @pytest.mark.parametrize("command", [RolloutCommand.PROMOTE, RolloutCommand.PROMOTE_FULL])
 async def test_promotion_is_refused_until_the_test_has_completed(

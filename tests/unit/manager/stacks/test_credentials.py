@@ -77,6 +77,7 @@ def test_rollback_keeps_a_rotated_secret_and_says_so(shop: Shop, is_rotated_by_d
     assert "--restore-secrets" in hazard.Remedy
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("defaults", "restores", "key"),
     [(None, True, 1), (OLD_DEFAULTS, None, 1), (OLD_DEFAULTS, False, 2)],
@@ -265,6 +266,7 @@ def test_rollback_of_a_service_keeps_the_secret_of_a_finished_deploy(
     assert (running(shop), "shop_key" in warning) == ({("v1", key)}, True)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("defaults", "restores", "key"),
     [(None, None, 2), (None, True, 1), (OLD_DEFAULTS, None, 1), (OLD_DEFAULTS, False, 2)],

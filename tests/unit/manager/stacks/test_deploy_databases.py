@@ -68,6 +68,7 @@ def refuse_password(shop):
     shop.wait(30)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "options", [{}, {"client_labels": CANARY}, {"labels": {"skep.secrets.change-mode": "none"}}]
 )
@@ -82,6 +83,7 @@ def test_clients_get_a_rotated_password_after_the_server(shop, options):
     assert (list_keys(shop, "web"), list_states(shop)) == ([b"new"], [R.DONE] * 2)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", [{}, {"skep.secrets.change-mode": "none"}])
 @pytest.mark.parametrize("strategy", [{}, CANARY])
 def test_clients_wait_for_the_server_in_a_rollout_and_in_a_reload(shop, mode, strategy):
@@ -125,6 +127,7 @@ def release_with(kind, variable, key=b"old", count=1, image="v1", **fields):
 MONGO = ("mongodb", "MONGO_INITDB_ROOT_PASSWORD")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "spec",
     [

@@ -80,6 +80,7 @@ def test_hotfix_takes_over_and_keeps_the_tasks_that_are_right(paused: Shop) -> N
     assert (paused.roll_back(), paused.images) == (S.DEPLOYED, {"api": V1, "web": V1})
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("skips_canary", [False, True])
 @pytest.mark.parametrize("key", [b"2", b"3"])
 @pytest.mark.parametrize(("web", "api"), [(BROKEN, "v2"), ("v2", BROKEN), (BROKEN, "v3")])
@@ -95,6 +96,7 @@ def test_failed_hotfix_returns_to_the_last_good_release(
     assert [network.spec.Name for network in paused.view.networks] == ["ingress"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("after_s", [0, 0.5, 2, 6])
 def test_abort_of_a_second_hotfix_undoes_all_three_deploys(paused: Shop, after_s: float) -> None:
     for image, key in (("v3", b"3"), ("v4", b"4")):
@@ -121,6 +123,7 @@ def test_same_release_without_its_canary_finishes_the_deploy(paused: Shop) -> No
     assert (state, paused.images["web"]) == (S.DEPLOYED, V2)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("name", ["shop_key", "token"])
 def test_rotation_during_the_replaced_deploy_outlasts_the_rollback(shop: Shop, name: str) -> None:
     shop.call(create_object(shop.env, SECRET, SecretSpec(Name="token", Data=b"1")))
@@ -133,6 +136,7 @@ def test_rotation_during_the_replaced_deploy_outlasts_the_rollback(shop: Shop, n
     assert (shop.images["api"], list_values(shop)) == (V1, [{name: 7}] * 2)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("after_s", [0, 1, 3, 6, 9, 12])
 def test_hotfix_replaces_a_failing_deploy_or_its_rollback(shop: Shop, after_s: float) -> None:
     shop.deploy(stack(service("web")))
@@ -196,6 +200,7 @@ def test_canary_is_skipped_only_once(shop: Shop, mode) -> None:
     assert shop.deploy(stack(service("web", "v3", mode, labels=CANARY))) is S.PAUSED
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("steps", ["25:pause,100", "75:pause,100"])
 @pytest.mark.parametrize("image", ["v2", "v3"])
 def test_service_keeps_a_task_when_its_canary_is_cut_short(shop: Shop, steps, image) -> None:

@@ -25,6 +25,7 @@ def release(image, key=b"one"):
     return stack(service("web", image, secrets=("shop_key",)), key=key)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("level", "defaults"),
     [("0.2.0", "0.3.0"), ("0.3.0", "0.3.0"), ("0.4.0", "0.4.0"), ("0.5.0", "0.5.0")],
@@ -138,6 +139,7 @@ def test_rollback_passes_a_revision_that_only_switched_the_defaults(shop):
     assert inspect_stack(shop.env, "shop").Defaults is StackDefaults.V0_5
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", StackDefaults)
 def test_rollback_passes_a_repeated_deploy_after_a_failed_one(shop, defaults):
     shop.crashing_images.add("broken")

@@ -65,6 +65,7 @@ def test_unchanged_file_makes_no_revision_and_runs_no_job(shop: Shop) -> None:
     assert shop.view.version == version
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "broken",
     [
@@ -95,6 +96,7 @@ def test_failure_of_one_service_rolls_the_whole_stack_back(shop: Shop, broken: o
     assert [network.spec.Name for network in shop.view.networks] == ["ingress"]
 
 
+@pytest.mark.slow
 def test_failed_first_deploy_leaves_only_its_result_and_that_expires(shop: Shop) -> None:
     state = shop.deploy(stack(service("web", BROKEN, secrets=KEY, networks=("a",)), key=b"1"))
 
@@ -223,6 +225,7 @@ def test_result_names_a_pruned_network_that_another_service_still_uses(shop: Sho
     assert shop.revision.Reason == "not removed, because they are in use: shop_a"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("after_s", [0, 1.5, 3, 8])
 @pytest.mark.parametrize(("image", "result"), [("v2", V2), (BROKEN, V1)])
 def test_new_leader_ends_the_deploy(shop: Shop, after_s: float, image: str, result: list) -> None:

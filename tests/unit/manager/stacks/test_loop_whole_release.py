@@ -46,6 +46,7 @@ def assert_all_went_back(shop: Shop) -> None:
     assert (set(shop.images["web"]), set(shop.images["worker"])) == ({"v1"}, {"worker:v1"})
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", [ONE, replicas(3), GLOBAL])
 @pytest.mark.parametrize("error", [EXIT_1, UNHEALTHY])
 def test_second_crash_aborts_the_canary_and_names_the_worker(shop: Shop, mode, error: str) -> None:
@@ -99,6 +100,7 @@ def test_single_crash_holds_a_timed_step_for_a_minute(shop: Shop) -> None:
     assert inspect_rollout(shop.env, "shop_web").Share == 50
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("command", [RolloutCommand.PROMOTE, RolloutCommand.PROMOTE_FULL])
 def test_promotion_is_refused_until_the_worker_has_recovered(shop: Shop, command) -> None:
     start_canary(shop)
@@ -182,6 +184,7 @@ def test_crashes_count_without_a_task_history_and_after_a_change_of_leader(shop:
     assert_all_went_back(shop)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("old_error", "state"), [(EXIT_1, DeployState.PAUSED), (UNHEALTHY, DeployState.ROLLED_BACK)]
 )

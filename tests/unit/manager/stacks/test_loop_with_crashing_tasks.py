@@ -98,6 +98,7 @@ def test_scaling_keeps_the_count_and_is_not_blamed(looping: Shop) -> None:
     assert "since revision 2 " in find_loops(looping)[0].Message
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("after_s", "state"), [(20, TaskState.COMPLETE), (700, TaskState.FAILED)], ids=["exit", "rare"]
 )
@@ -110,6 +111,7 @@ def test_normal_exits_and_rare_crashes_are_no_loop(shop: Shop, after_s: int, sta
         assert find_loops(shop) == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", [ONE, GLOBAL])
 def test_loop_fails_the_deploy_that_is_still_in_its_canary(shop: Shop, mode) -> None:
     plan_exit(shop, 20)

@@ -265,6 +265,7 @@ class TestJobs:
         assert (shop.roll_back(RestoreSecrets=True), shop.images["web"]) == (S.DEPLOYED, V2)
         assert (shop.secrets[b"2"], list_runs(shop)) == (True, ["v1", "v2", "v3"])
 
+    @pytest.mark.slow_cases
     @pytest.mark.parametrize("after_s", [0, 0.2, 3, 7, 9, 12])
     @pytest.mark.parametrize(("migration", "result"), [("v2", V2), (BROKEN, V1)])
     def test_new_leader_continues(

@@ -32,6 +32,7 @@ def describe_addresses(shop, name):
     return shop.get(name).endpoint.Ports, shop.get(name).spec.Labels, shop.images[name]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("options", SERVERS.values(), ids=SERVERS)
 def test_addresses_follow_a_rename_its_failure_and_its_rollback(shop, options) -> None:
     shop.deploy(stack(service("web", **options)))

@@ -29,6 +29,7 @@ def running(shop):
     return result
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("wait_s", [0, 2, 10, 300])
 def test_rollback_after_a_failing_deploy_ends_on_the_working_password(shop, wait_s):
     shop.deploy(release("v1", "leaked"))

@@ -56,6 +56,7 @@ def fail_in_watch_period(shop: Shop) -> DeployState:
     return shop.settle()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("guarded", "label"), [(OFFICE, LIST), (CLOSED, MAINTENANCE)])
 @pytest.mark.parametrize("aborts_canary", [True, False])
 def test_abort_keeps_a_guard_that_was_set_during_the_canary(shop, guarded, label, aborts_canary):
@@ -73,6 +74,7 @@ def test_abort_keeps_a_guard_that_was_set_during_the_canary(shop, guarded, label
     assert f"service shop_web: clients are still kept out by {label}" in shop.revision.Reason
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("old", "failed", "result", "is_named"),
     [
@@ -129,6 +131,7 @@ def test_spec_that_would_bypass_a_guard_is_not_restored(shop, is_deploy):
     assert "bypasses the gateway" in reason
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", [*StackDefaults])
 @pytest.mark.parametrize("secrets", [(), ("shop_users",)])
 @pytest.mark.parametrize("old_user", ["", "mallory"])

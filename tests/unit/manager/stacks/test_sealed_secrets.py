@@ -53,6 +53,7 @@ def test_sealing_the_deployed_env_file_restarts_nothing(shop):
     assert (len(shop.secrets), shop.get("web").spec_version) == (1, version)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", [*StackDefaults])
 def test_reverted_file_deploys_its_code_and_keeps_the_present_value(shop, defaults):
     shop.release(old := shop.seal(b"old"), Defaults=defaults)
@@ -170,6 +171,7 @@ def test_revoked_line_returns_by_no_flag_and_in_no_new_stack(shop, target):
         shop.release(lines, stack=target, RestoreSecrets=True)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("end", ["success", "failure", "rollback", "replacement"])
 def test_opened_value_is_in_no_response_and_leaves_the_revision_with_its_step(shop, end):
     def has_value(*objects):

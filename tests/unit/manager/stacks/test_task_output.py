@@ -33,6 +33,7 @@ def list_failed(shop: Shop, number: int = 0) -> list[FailedTask]:
     return inspect_stack(shop.env, "shop", number).FailedTasks
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "broken",
     [

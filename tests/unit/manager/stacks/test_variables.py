@@ -38,6 +38,7 @@ def change_password(shop, **options):
     shop.deploy(stack(app("v2", NEW)))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
@@ -58,6 +59,7 @@ def test_rollback_keeps_logins_and_restores_settings(shop, old, new, expected):
     assert (shop.roll_back(), running(shop)) == (S.DEPLOYED, ("v1", expected))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("defaults", "restores", "env"),
     [(None, None, NEW), (None, True, OLD), (StackDefaults.V0_4, None, OLD)],

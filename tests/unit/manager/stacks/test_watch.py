@@ -205,6 +205,7 @@ def test_errors_from_before_the_deploy_do_not_count_even_for_a_new_leader(shop: 
     assert list_results(shop)[1] == ("deployed", "watching")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("seconds", "state"), [(20, "passed"), (400, "cancelled")])
 def test_release_passes_only_if_earlier_errors_end(shop: Shop, seconds: int, state: str) -> None:
     shop.deploy(release("v1"))
@@ -278,6 +279,7 @@ def test_hotfix_during_the_reading_of_logs_is_not_rolled_back(watched: Shop) -> 
     assert list_results(watched)[1] == ("deployed", "cancelled")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("image", "state", "result"), [("v3", "deployed", "v3"), (BROKEN, "rolled_back", "v1")]
 )
@@ -309,6 +311,7 @@ def test_manual_rollback_is_not_watched_so_nothing_rolls_forward(watched: Shop) 
     assert list_results(watched)[1:] == [("deployed", "cancelled"), ("deployed", None)]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", [*StackDefaults])
 def test_stack_goes_back_once_and_a_manual_rollback_stays_there(shop: Shop, defaults) -> None:
     for image in ("v0", "v1", "v2"):
@@ -349,6 +352,7 @@ def test_rollback_keeps_later_scaling_and_labels(watched: Shop) -> None:
     assert (watched.images["web"], watched.get("web").spec.Labels["owner"]) == (["v1"] * 3, "ann")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", [*StackDefaults])
 @pytest.mark.parametrize("rotates", [False, True])
 def test_rollback_keeps_the_newest_password(shop: Shop, defaults, rotates: bool) -> None:
@@ -504,6 +508,7 @@ def test_release_is_still_watched_while_a_failure_pauses_a_rotation(shop: Shop) 
     assert (shop.settle(), shop.images["worker"]) == ("rolled_back", ["worker:v1"])
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("run_s", "error", "before_s", "state"),
     [

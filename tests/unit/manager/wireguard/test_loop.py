@@ -66,6 +66,7 @@ async def test_switch_gives_each_node_an_address_and_all_others_as_peers():
         assert world.list_findings() == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(6))
 async def test_nodes_are_at_most_one_phase_apart_through_crashes_and_changes_of_mind(seed):
     rng = random.Random(seed)

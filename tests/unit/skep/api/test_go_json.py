@@ -161,6 +161,7 @@ def test_json_in_a_query_is_read_in_any_case() -> None:
     assert decode_like_go('[{"count":4},null]', list[_Leaf]) == [_Leaf(4), _Leaf()]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("value", [b"{}", b"1", b'""', b'"\\\\"', b"[[[]]]"])
 def test_too_many_values_are_refused_before_they_are_decoded(value: bytes) -> None:
     raw = b'{"a":[%b]}' % b",".join([value] * (JSON_LIMIT_BYTES // (len(value) + 1) - 8))
@@ -190,6 +191,7 @@ _DOCUMENTS = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(_DOCUMENTS, st.sampled_from([0, 1, 100, 300, 450, 20_000]))
 def test_any_body_is_decoded_or_refused(document: str, depth: int) -> None:
     raw = ('{"children":[' * depth + document + "]}" * depth).encode()

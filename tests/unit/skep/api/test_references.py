@@ -101,6 +101,7 @@ _REFERENCES = st.builds(
 ).map(lambda reference: parse_normalized(str(reference)))
 
 
+@pytest.mark.slow
 @given(_REFERENCES)
 def test_reference_round_trips(reference: Reference) -> None:
     """Both the complete form and the familiar form round-trip."""

@@ -111,6 +111,7 @@ def test_tab_completes_in_the_shell(
         terminal.finish()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("fish"), reason="needs fish")
 @pytest.mark.usefixtures("home")
 def test_fish_completes(scripted_daemon: ScriptedDaemon) -> None:

@@ -27,6 +27,7 @@ def parsed(content: bytes) -> list[tuple[bytes, int, int, bytes]]:
     ]
 
 
+@pytest.mark.slow
 @given(
     files=st.lists(
         st.tuples(PATHS, st.integers(0, 2**32 - 2), st.integers(0, 2**34), st.binary()), max_size=5

@@ -33,6 +33,7 @@ def peak_bytes(work: Callable[[], object]) -> int:
         tracemalloc.stop()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("source", "message"),
     [
@@ -79,6 +80,7 @@ def test_ignore_file_past_a_limit_is_refused(content: bytes, message: str) -> No
         match_ignore_file(content)
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(DOCKERFILE_WORDS), max_size=12), st.sampled_from([1, 2, 40]))
 def test_any_dockerfile_is_planned_or_refused(words: list[bytes], count: int) -> None:
     def attempt() -> None:

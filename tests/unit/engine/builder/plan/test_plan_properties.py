@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -67,6 +68,7 @@ def try_plan(text: str) -> BuildPlan | None:
         return None
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(300))
 @given(FILE)
 def test_steps_are_in_topological_order(text: str):
@@ -84,6 +86,7 @@ def test_steps_are_in_topological_order(text: str):
         seen.add(step.id)
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(300))
 @given(FILE)
 def test_each_layer_has_an_entry_in_the_history(text: str):
@@ -95,6 +98,7 @@ def test_each_layer_has_an_entry_in_the_history(text: str):
         assert target.rootfs_step == (target.layers[-1] if target.layers else target.rootfs_step)
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(100))
 @given(FILE)
 def test_planning_is_deterministic(text: str):

@@ -129,6 +129,7 @@ def test_short_failure_is_not_reported_but_a_lasting_one_is() -> None:
     assert world.monitor.list_broken() == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("round_trip_ticks", [1, 2, 4, 8])
 def test_slow_and_lossy_link_causes_no_alarm_in_an_hour(round_trip_ticks: int) -> None:
     world = World()

@@ -58,6 +58,7 @@ def test_dead_relay_is_replaced_within_seconds(swarm):
     assert swarm.office.get_route(swarm.first) == "unreachable"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("is_one_way", [False, True])
 def test_cut_path_is_relayed_and_becomes_direct_again(swarm, is_one_way):
     pair = swarm.office, swarm.neighbour
@@ -74,6 +75,7 @@ def test_cut_path_is_relayed_and_becomes_direct_again(swarm, is_one_way):
     assert swarm.office.get_route(swarm.neighbour) == "direct"
 
 
+@pytest.mark.slow
 def test_trials_of_a_direct_path_barely_disturb_a_relayed_one(swarm):
     swarm.run(120)
 
@@ -201,6 +203,7 @@ def test_search_for_absent_peers_is_batched():
     assert hub.reads <= 42
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 4), st.integers(0, 4), st.floats(0, 5)), max_size=8))
 def test_no_packet_loops_and_all_paths_heal_after_any_faults(faults):

@@ -25,6 +25,7 @@ from tests.unit.manager.orchestrator.claims.world import app, volume
 HOOK = {"skep.backup.before": "checkpoint"}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("lost", ROWS)
 def test_backup_reads_the_primary_under_one_name_whichever_node_is_down(groups, lost):
     groups.run(group(HOOK))

@@ -29,6 +29,7 @@ def list_images(shop):
     return [shop.get(name).spec.TaskTemplate.ContainerSpec.Image for name in ("migrate", "web")]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("values", [{}, {"stop": "true"}, {"dump": "a", "load": "b"}], ids=str)
 def test_backup_precedes_the_migration(shop, values):
     shop.deploy(release("v1", **values))

@@ -26,6 +26,7 @@ def get_operation(shop, status):
     return shop.view.volume_operations.require(status.ID)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("has_new_leader", [False, True])
 def test_backup_passes_another_scopes_dumps_and_the_upkeep_behind_them(shop, has_new_leader):
     run_teams(shop)

@@ -37,6 +37,7 @@ def list_sets(shop):
     return [(snapshot.SetID, snapshot.Volume) for snapshot in shop.restic.snapshots]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("after_s", [2, 4, 5, 6, 7, 8])
 def test_set_has_one_stop_even_if_the_leader_changes(shop, after_s):
     deploy(shop, stop="true")

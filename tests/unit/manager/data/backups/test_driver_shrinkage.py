@@ -42,6 +42,7 @@ def test_blank_database_displaces_no_backup_until_its_size_is_accepted(shop):
     assert (shop.problems, prune(shop)) == ([], [18, 18])
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("sizes", "problems"),
     [

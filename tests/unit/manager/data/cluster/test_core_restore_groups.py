@@ -1,5 +1,7 @@
 """A replication group in a cluster that was restored on new machines."""
 
+import pytest
+
 from manager.data.cluster.core.summary import summarize_state
 from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.overview import build_overview
@@ -51,6 +53,7 @@ def test_refusal_names_a_backup_that_is_newer_than_the_state(groups):
     assert "Bring" not in plan.Problems[0]
 
 
+@pytest.mark.slow
 def test_status_names_the_rebuild_and_blames_no_earlier_restore(groups):
     groups.restore("shop_rows", Replace=True)
     groups.wait(130)

@@ -125,6 +125,7 @@ def test_failed_flush_is_noted_and_the_move_goes_on(shop) -> None:
     assert shop.operation.notes[0].startswith(f"shop_db.1 was not flushed: host-{shop.old}: ")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("phase", ACTIVE_PHASES)
 def test_new_leader_finishes_the_move(shop, phase) -> None:
     shop.launch()

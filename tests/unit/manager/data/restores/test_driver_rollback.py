@@ -95,6 +95,7 @@ def test_service_returns_to_its_old_node(world, home):
     assert world.list_nodes("db") == [home]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "phase", [Phase.PREPARING, Phase.STOPPING, Phase.FINISHING, Phase.STARTING]
 )
@@ -137,6 +138,7 @@ def test_tasks_stay_stopped_until_a_rollback_has_installed_the_whole_set(world, 
     assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
 
 
+@pytest.mark.slow
 def test_status_does_not_advise_a_start_on_mixed_data(world, blocked):
     world.wait(120)
 
@@ -165,6 +167,7 @@ def test_service_that_was_broken_before_keeps_the_restored_data(world, home):
     assert f"--from-copy shop_pg.replaced-{operation.id[:8]} " in operation.notes[-1]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("image", "expected"), [("v1", "live"), ("v2", "damaged")])
 def test_only_the_services_that_worked_before_decide(world, image, expected):
     reader = app("reader", volume("shop_pg", ReadOnly=True), image="v3")
@@ -185,6 +188,7 @@ def test_restored_data_stays_if_the_old_node_is_lost(world, home):
     assert world.homes == dict.fromkeys(NAMES, find_other(home))
 
 
+@pytest.mark.slow
 def test_prune_spares_the_old_data_until_the_service_is_healthy(world, home):
     world.restore("shop_pg", Replace=True, NoRollback=True)
     assert (world.read(home)["shop_pg"], judge_copies(world, home)) == (
@@ -198,6 +202,7 @@ def test_prune_spares_the_old_data_until_the_service_is_healthy(world, home):
     assert judge_copies(world, home) == {CopyOutcome.REMOVABLE}
 
 
+@pytest.mark.slow
 def test_single_crash_before_the_stop_does_not_prevent_the_rollback(world, home):
     plan = world.start_restore("shop_pg", Replace=True)
     world.wait(2 * FETCH_S - 1)

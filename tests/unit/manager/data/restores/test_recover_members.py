@@ -30,6 +30,7 @@ def lose(groups, *slots):
     return groups.home(slots[0])
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("slot", [1, 2])
 def test_member_clones_into_empty_volumes_and_its_backups_stay_valid(groups, slot):
     lost = lose(groups, slot)
@@ -90,6 +91,7 @@ def test_loss_of_two_members_needs_a_rebuild(groups):
     assert (plan.Services, groups.home(1)) == (["shop_db"], lost)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("slots", "use_copies", "text"),
     [((1, 2), None, "new"), ((2, 3), False, "old"), ((3, 2, 1), None, "old")],

@@ -121,6 +121,7 @@ def test_gauges_do_not_count_the_backup_of_released_data(world, new_home):
     assert (last_success.values, last_size.values) == ([(("volume", "shop_pg"), 0)], [])
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("text", ["given up", "new"])
 def test_released_volume_has_a_backup_again_after_a_restore_or_a_backup(world, new_home, text):
     if text == "new":

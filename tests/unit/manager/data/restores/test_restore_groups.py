@@ -75,6 +75,7 @@ def test_group_without_a_primary_on_the_restored_data_gets_its_old_data_back(gro
     assert groups.read(groups.home(1))["shop_rows.failed"] == DAMAGED
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("refused", ["shop_rows", "shop_state-2", "shop_rows-3"])
 def test_failed_install_leaves_the_group_as_it_was(groups, refused):
     groups.nodes.refused_install = refused

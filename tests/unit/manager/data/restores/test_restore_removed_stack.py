@@ -53,6 +53,7 @@ def load(world, plan, seconds=0):
     return world.finish(plan)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("spec", [stack(DB), MIGRATED], ids=["alone", "migrated"])
 @pytest.mark.parametrize("is_node_lost", [False, True], ids=["deleted", "lost-node"])
 def test_deploy_waits_for_a_restore_that_outlasts_its_deadline(world, spec, is_node_lost) -> None:

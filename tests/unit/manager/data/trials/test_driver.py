@@ -70,6 +70,7 @@ def test_task_reaches_no_network_no_socket_and_no_data_of_production(world):
     assert task.spec.Resources.Limits.MemoryBytes == world.memory_bytes // 2
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("state", [TaskState.FAILED, TaskState.COMPLETE])
 @pytest.mark.parametrize(
     ("settings", "problems"),

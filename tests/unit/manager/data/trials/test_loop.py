@@ -22,6 +22,7 @@ def test_first_backup_is_tried_at_once_and_then_the_last_one_each_week(world):
     assert [s.Snapshot for s in world.list_taken(steps.FetchSnapshot)] == world.restic.snapshots
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("level", "values", "count"),
     [

@@ -169,6 +169,7 @@ async def test_wrong_credentials_are_named_as_the_cause(start):
         await send_txt_request(build_request(server.format_zone("d3Jvbmc=")))
 
 
+@pytest.mark.slow
 @needs_powerdns
 async def test_library_downloads_and_stores_nothing(monkeypatch, tmp_path):
     async with serve(b"HTTP/1.0 403 No\r\n\r\n") as (proxy, clients):

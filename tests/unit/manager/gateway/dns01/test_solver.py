@@ -83,6 +83,7 @@ async def test_wildcard_is_renewed_without_any_service(cluster):
     assert (cluster.served(), list_ordered(cluster)) == ({HOST: second}, [WILDCARD] * 2)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("action", [TxtAction.ADD, TxtAction.CHECK_PRESENT, TxtAction.REMOVE])
 async def test_new_leader_continues_after_any_request(cluster, action):
     cluster.zones.hanging = {action}

@@ -230,6 +230,7 @@ async def test_overflowed_store_history_is_one_gap() -> None:
         assert len(await h.read(gap.Cursor)) == len(events)
 
 
+@pytest.mark.slow
 async def test_slow_reader_gets_a_gap_and_then_new_events() -> None:
     async with harness() as h:
         position = EventPosition(h.store.view().version + 1)

@@ -58,6 +58,7 @@ def list_hazards(plan):
     return [hazard.Message for hazard in plan.Hazards if hazard.Kind == "data"]
 
 
+@pytest.mark.slow_cases
 @each_database
 def test_database_keeps_its_data_and_one_writer_in_a_start_first_update(shop, database) -> None:
     shop.deploy(stack(database(1, update=START_FIRST)))
@@ -256,6 +257,7 @@ def test_deleted_volume_is_not_created_again(shop) -> None:
     assert not any(agent.disk.volumes for agent in shop.agents.values())
 
 
+@pytest.mark.slow_cases
 @each_database
 @pytest.mark.parametrize("defaults", StackDefaults)
 def test_home_outlives_the_stack(shop, database, defaults) -> None:

@@ -26,6 +26,7 @@ def test_waiting_member_is_told_to_clone_and_not_to_restore(groups):
     )
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("slot", [1, 2])
 def test_release_of_a_volume_frees_the_whole_member_and_keeps_the_backups(groups, slot):
     groups.add_node()

@@ -71,6 +71,7 @@ def test_budget_limits_a_parallel_replacement() -> None:
     assert not running_ids(world) & old_ids
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("update", "kept"), [(None, 2), (START_FIRST, 3)])
 def test_failing_replacement_keeps_the_other_tasks_running(
     update: UpdateConfig | None, kept: int

@@ -156,6 +156,7 @@ def test_task_is_given_up_when_its_node_gets_out_of_reach() -> None:
     assert (len(world.running()), len(world.tasks)) == (1, 2)
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(ORDERS),
     st.booleans(),

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from manager.orchestrator.core.move import MOVE_TIMEOUT_NS
 from manager.orchestrator.core.rebalance import FAILED_NODE_COOLDOWN_NS
 from manager.orchestrator.core.reconcile import reconcile
@@ -70,6 +72,7 @@ def test_tasks_move_one_at_a_time_without_losing_a_replica() -> None:
     assert moves.count(1) >= 10
 
 
+@pytest.mark.slow
 def test_failed_move_keeps_the_old_task_and_avoids_the_node() -> None:
     world = unbalanced_world()
     world.fails = lambda task: task.node_id == "c"

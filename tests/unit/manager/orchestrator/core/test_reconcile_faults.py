@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -148,5 +149,5 @@ class Faults(RuleBasedStateMachine):
         return spec(self.mode, self.image, restart=RESTART, update=self.config)
 
 
-TestFaults = Faults.TestCase
+TestFaults = pytest.mark.slow(Faults.TestCase)
 TestFaults.settings = settings(max_examples=scaled(150), stateful_step_count=30)

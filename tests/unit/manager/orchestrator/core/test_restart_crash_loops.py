@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -69,6 +70,7 @@ def _has_ended(task: Task) -> bool:
     return task.status.State > S.RUNNING
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(30))
 @given(
     mode=st.one_of(st.just(GLOBAL), st.integers(1, 4).map(replicas)),

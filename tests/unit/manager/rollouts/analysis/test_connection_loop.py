@@ -55,6 +55,7 @@ async def test_new_tasks_that_refuse_connections_abort_the_rollout() -> None:
         await cluster.settle(lambda: not cluster.sessions.connections.services)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("label", [{}, {"max_failed_connections": "1%"}])
 async def test_new_tasks_that_accept_connections_are_promoted(label: dict[str, str]) -> None:
     async with service_cluster() as cluster, traffic(cluster):
@@ -63,6 +64,7 @@ async def test_new_tasks_that_accept_connections_are_promoted(label: dict[str, s
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
+@pytest.mark.slow_cases
 async def test_rollout_continues_without_connections() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **STEPS)
@@ -80,6 +82,7 @@ async def test_explicit_check_pauses_the_rollout_without_connections() -> None:
         assert images(cluster, service_id) == {"old": 4, "new": 1}
 
 
+@pytest.mark.slow_cases
 async def test_disabled_check_never_aborts() -> None:
     async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
         service_id = await start_rollout(cluster, **STEPS, max_failed_connections="off")

@@ -54,6 +54,7 @@ def pause_canary(shop, migration=None, **options):
     assert deploy(shop, release("v2", "new", migration, CANARY), **options) is S.PAUSED
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("restores", "password"), [(None, "new"), (True, "old")])
 def test_aborted_canary_keeps_the_password_that_its_migration_has_used(shop, restores, password):
     pause_canary(shop, "m1")
@@ -62,6 +63,7 @@ def test_aborted_canary_keeps_the_password_that_its_migration_has_used(shop, res
     assert_first_release_has(shop, password)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("restores", "password"), [(False, "new"), (True, "old")])
 def test_abort_without_evidence_asks_for_the_valid_password(shop, restores, password):
     pause_canary(shop)

@@ -53,6 +53,7 @@ def assert_content(table: TableState[Task] | TableDraft[Task], model: dict[str, 
         assert table.list_keys("node") == sorted({task.node_id for task in model.values()} - {""})
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(150))
 @given(STEPS)
 def test_versions_keep_their_content_through_commits_and_compactions(steps: list[Any]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace as replace_state
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -75,6 +76,7 @@ OTHER_WRITES = [
 STEPS = st.tuples(write_task() | st.sampled_from(OTHER_WRITES), st.sampled_from([9, 1, 0, None]))
 
 
+@pytest.mark.slow
 @given(st.lists(STEPS, min_size=8, max_size=30))
 def test_index_is_exact_after_skipped_and_interrupted_updates(steps: list[Any]) -> None:
     view, index = create_view(), TaskIndex()

@@ -35,6 +35,7 @@ _JSON = st.recursive(
 _FIELDS = st.sampled_from([*ContainerCreateRequest.__struct_encode_fields__])
 
 
+@pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.too_slow])
 @given(st.dictionaries(_FIELDS, _JSON))
 def test_any_json_is_decoded_or_refused(value: dict[str, Any]) -> None:

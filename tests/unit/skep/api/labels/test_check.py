@@ -233,6 +233,7 @@ def test_too_many_labels_are_refused_unless_the_object_has_them() -> None:
     assert check_labels(labels, LabelScope.SERVICE, [labels]) == []
 
 
+@pytest.mark.slow
 @given(
     st.dictionaries(
         st.builds(

@@ -225,6 +225,7 @@ def _list_places(value: Any) -> list[tuple[Any, Any]]:
     return [place for key in keys for place in [(value, key), *_list_places(value[key])]]
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(100), deadline=None)
 @given(st.data())
 def test_any_value_at_any_key_is_read_or_refused(data: st.DataObject) -> None:

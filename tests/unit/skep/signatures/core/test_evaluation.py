@@ -157,6 +157,7 @@ def damaged_proofs(draw):
     return replace(proof, content=to_json(draw(damage_value(json.loads(proof.content)))))
 
 
+@pytest.mark.slow
 @settings(max_examples=scaled(500))
 @given(damaged_proofs() | st.builds(RawSignature, content=st.binary()))
 @example(RawSignature(format=SignatureFormat.COSIGN_BUNDLE, content=b'{"a":' * 20_000))

@@ -76,6 +76,7 @@ async def check_rejections(verify, expected):
         assert part in reasons[proof.describe()]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("signature_format", [TAG, BUNDLE])
 async def test_valid_signature_is_found_beside_a_forged_one(verify, signature_format):
     good = SIGSTORE.sign(signature_format)
@@ -194,6 +195,7 @@ async def test_ready_child_gives_each_concurrent_request_its_own_verdict(ready):
     assert find_sigstore_pids(os.getpid()) == [pid]
 
 
+@pytest.mark.slow
 async def test_verdict_of_a_cancelled_request_does_not_answer_the_next_one(ready):
     verifier, pid = ready
     await verifier.verify_stored(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER])

@@ -49,6 +49,7 @@ def summarize(findings: list[Finding]) -> list[str]:
     return [f"{finding.Level} {finding.Reason}" for finding in findings]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("backlog", "max_replicas", "cause"),
     [(None, 4, "query"), (90, 4, "max"), (90, 9, "tasks without a node: 3")],

@@ -30,6 +30,7 @@ def _declared(shop, scripted_daemon):
     scripted_daemon.responses["/info"] = {}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("meanwhile", "exit_code", "release"),
     [(STAGE, 0, 3), ("rollback --env staging", 1, 2), ("stack rm --env staging", 1, 2)],

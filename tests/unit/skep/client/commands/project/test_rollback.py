@@ -22,6 +22,7 @@ def get_keys(shop: Shop, name: str) -> list[bytes]:
     return [shop.view.secrets.get(reference.SecretID).spec.Data for reference in references]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("labels", "seconds", "state"),
     [
@@ -116,6 +117,7 @@ def test_rollback_during_a_rotations_canary_keeps_the_code(project: Project, sho
     assert get_keys(shop, "worker") == [b"first"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", ["0.4.0", "0.5.0"])
 def test_second_rollback_does_not_spread_an_aborted_rotation(
     project: Project, shop: Shop, defaults: str
@@ -132,6 +134,7 @@ def test_second_rollback_does_not_spread_an_aborted_rotation(
     assert (project.images, get_keys(shop, "web")) == ({"v1"}, [b"first"])
 
 
+@pytest.mark.slow
 def test_rollback_to_a_rollback_names_the_original_commit_and_message(project: Project) -> None:
     project.deploy("v3", "--commit 3f2a1c9 -m Search")
     project.deploy("v4")
@@ -141,6 +144,7 @@ def test_rollback_to_a_rollback_names_the_original_commit_and_message(project: P
     assert project.skep("rollback").endswith("the release of revision 3 (3f2a1c9: Search).\n")
 
 
+@pytest.mark.slow
 def test_undone_replacement_of_a_canary_names_the_stable_release(project: Project) -> None:
     project.deploy("v3", "--until-paused", web=CANARY)
     project.deploy("v4", "--until-paused --replace", web=CANARY)

@@ -20,6 +20,7 @@ print(f"then <{input('next? ')}>")
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("keys", "outcome"),
     [

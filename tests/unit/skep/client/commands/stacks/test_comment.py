@@ -78,6 +78,7 @@ def test_plan_has_the_host_names_of_the_files(daemon):
     assert "Plan 1: 0 to create, 1 to update, 0 to remove." in comment
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("states", "flag", "exit_code", "headline"),
     [

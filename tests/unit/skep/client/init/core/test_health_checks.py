@@ -22,6 +22,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.do_GET()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("image", PROGRAMS)
 def test_check_passes_below_500_and_fails_without_a_server(image):
     if not shutil.which(PROGRAMS[image]):
