@@ -48,6 +48,7 @@ log = structlog.get_logger(__name__)
 _MAX_OUTPUT_BYTES = 1 << 13
 _KILL_TIMEOUT_S = 10.0
 _RETRY_S = 3.0
+_CRASHED_BY_ORPHANS = ("postgres", "postmaster")
 
 
 class _ProbeNotRun(Exception):
@@ -103,7 +104,7 @@ async def run_unlisted_probe(
     try:
         spec = await prepare_process(env, record, instance, None)
         monitored, stream = await env.monitor.exec(spec)
-        return await _wait_for_probe(env, monitored, stream, probe, keep)
+        return await _wait_for_probe(env, record, monitored, stream, probe, keep)
     finally:
         await env.bundles.remove_exec(record.id, instance.id)
 
@@ -216,7 +217,7 @@ async def _run_probe(
         mask = partial(mask_output, env, record, secrets, mask=secret_mask)
         spec = await prepare_process(env, record, instance, None)
         monitored, stream = await env.monitor.exec(spec)
-        exit_code, output = await _wait_for_probe(env, monitored, stream, probe, mask)
+        exit_code, output = await _wait_for_probe(env, record, monitored, stream, probe, mask)
         publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
     except (SkepError, OSError) as error:
         if fault := _find_node_fault(error):
@@ -244,6 +245,7 @@ def _find_node_fault(error: SkepError | OSError) -> str:
 
 async def _wait_for_probe(
     env: ContainersEnv,
+    record: ContainerRecord,
     monitored: MonitoredProcess,
     stream: MonitorStream | None,
     probe: Probe,
@@ -261,7 +263,7 @@ async def _wait_for_probe(
         if collector.done():
             masked = await mask(bytes(output), is_truncated=len(output) == _MAX_OUTPUT_BYTES)
             return collector.result(), truncate_output(masked)
-        await _kill_probe(env, probe, monitored.pid)
+        await _kill_probe(env, record, probe, monitored.pid)
         await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
         return NO_EXIT_CODE, timeout_message(probe, await mask(bytes(output), is_truncated=True))
     finally:
@@ -271,13 +273,17 @@ async def _wait_for_probe(
         if stream is not None:
             stream.close()
         if is_running:
-            await _kill_probe(env, probe, monitored.pid)
+            await _kill_probe(env, record, probe, monitored.pid)
         await asyncio.gather(collector, timer, return_exceptions=True)
 
 
-async def _kill_probe(env: ContainersEnv, probe: Probe, pid: int) -> None:
-    """Kill a probe. Without the guard, its shell would go on after a child, as in `a || kill 1`."""
-    if is_guarded(probe.command):
+async def _kill_probe(env: ContainersEnv, record: ContainerRecord, probe: Probe, pid: int) -> None:
+    """Kill a probe.
+
+    If its children die first, a shell without the guard briefly goes on, as in `a || kill 1`. That
+    is the lesser risk only where a killed orphan would crash the container's first process.
+    """
+    if is_guarded(probe.command) or env.runtime.read_name(record.state.pid) in _CRASHED_BY_ORPHANS:
         await env.runtime.end_script(pid)
     else:
         env.runtime.kill_process_group(pid)

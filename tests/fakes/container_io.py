@@ -79,6 +79,9 @@ class FakeRuntime:
     async def end_script(self, pid: int) -> None:
         self.kill_process_group(pid)
 
+    def read_name(self, pid: int) -> str:
+        return "sh"
+
     def kill_process_group(self, pid: int) -> None:
         """Record the pid."""
         self.killed.append(pid)

@@ -190,6 +190,9 @@ class _Runtime:
     async def end_script(self, pid: int) -> None:
         self.kill_process_group(pid)
 
+    def read_name(self, pid: int) -> str:
+        return "sh"
+
     def kill_process_group(self, pid: int) -> None:
         self.signals.append(9)
 

@@ -110,6 +110,13 @@ class Runc:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
 
+    def read_name(self, pid: int) -> str:
+        """Return the name of a process's program; "" if the process is gone."""
+        try:
+            return os.fsdecode(Path(f"/proc/{pid}/comm").read_bytes()).strip()
+        except OSError:
+            return ""
+
     def kill_process_group(self, pid: int) -> None:
         """Kill an exec's process and its children, if they exist."""
         # The runtime makes the process a session leader, so its pid is also its process group id.

@@ -165,6 +165,9 @@ class OciRuntime(Protocol):
     def signal(self, pid: int, number: int) -> None:
         """Send a signal to a container's init process, if it still exists."""
 
+    def read_name(self, pid: int) -> str:
+        """Return the name of a process's program; "" if the process is gone."""
+
     def kill_process_group(self, pid: int) -> None:
         """Kill an exec's process and its children, if they exist."""
 

@@ -85,22 +85,31 @@ def test_hanging_probe_is_killed_and_counts_as_a_failure(daemon: Node) -> None:
 
 
 @pytest.mark.timeout(300)
-def test_init_spares_postgres_when_a_probe_is_killed(daemon: Node) -> None:
+@pytest.mark.parametrize(
+    ("flags", "hang"),
+    [
+        ([], "(sleep 777; :) | (sleep 777; :) | grep ok || exit 1"),
+        # This parent never collects its child, which always passes to the first process.
+        (["--init"], "sleep 777 & exec sleep 777"),
+    ],
+)
+def test_killed_probe_does_not_crash_postgres(daemon: Node, flags: list[str], hang: str) -> None:
     daemon.docker("load", stdin=save_database("postgres"))
-    # The parent does not wait, so the killed child always passes to the container's first process.
-    probe = "test ! -e /tmp/hang || { sleep 777 & exec sleep 777; }; pg_isready -h 127.0.0.1"
-    for name, flags in (("with-init", ["--init"]), ("plain", [])):
-        daemon.docker(
-            "run", "-d", "--name", name, *flags, "-e", "POSTGRES_PASSWORD=secret",
-            "--health-cmd", probe, "--health-interval", "200ms", "--health-timeout", "2s",
-            "postgres:17",
-        )  # fmt: skip
-        wait_until(lambda n=name: health_of(daemon, n)["Status"] == "healthy", "the server", 100)
-        daemon.docker("exec", name, "touch", "/tmp/hang")
-        wait_for_health(daemon, name, "unhealthy")
+    probe = f"test ! -e /tmp/hang || {{ {hang}; }}; pg_isready -h 127.0.0.1"
+    daemon.docker(
+        "run", "-d", "--name", "db", *flags, "-e", "POSTGRES_PASSWORD=secret",
+        "--health-cmd", probe, "--health-interval", "200ms", "--health-timeout", "2s",
+        "postgres:17",
+    )  # fmt: skip
+    wait_until(lambda: health_of(daemon, "db")["Status"] == "healthy", "the server", 100)
 
-    assert "terminated by signal 9" in daemon.docker("logs", "plain").stderr
-    assert "terminated by signal" not in daemon.docker("logs", "with-init").stderr
+    daemon.docker("exec", "db", "touch", "/tmp/hang")
+    wait_for_health(daemon, "db", "unhealthy")
+    daemon.docker("exec", "db", "rm", "/tmp/hang")
+    wait_for_health(daemon, "db", "healthy")
+
+    assert "terminating any other" not in daemon.docker("logs", "db").stderr
+    assert "sleep 777" not in daemon.docker("top", "db").stdout
 
 
 def test_health_is_starting_before_the_first_probe_and_unhealthy_after_a_stop(daemon: Node) -> None:
