@@ -13,9 +13,9 @@ from manager.orchestrator.core.cron_schedule import (
     CronSchedule,
     apply_overlap_policy,
     compute_due_ns,
-    has_active_run,
     parse_schedule,
 )
+from manager.orchestrator.core.job_overlap import has_active_run
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import SERVICES, TASKS

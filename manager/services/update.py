@@ -29,8 +29,8 @@ from manager.gateway.core.warnings import (
 )
 from manager.orchestrator.claims.core.admission import list_update_warnings
 from manager.orchestrator.core.blocked_update import explain_blocked_update
-from manager.orchestrator.core.cron_schedule import run_if_forced
 from manager.orchestrator.core.dependencies import check_cycles
+from manager.orchestrator.core.job_overlap import run_if_forced
 from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_rollback_spec
 from manager.orchestrator.core.overlap import (
     check_overlap,

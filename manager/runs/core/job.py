@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.cron_schedule import find_schedule, is_partly_started
+from manager.orchestrator.core.cron_schedule import find_schedule
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.exclusive_jobs import (
@@ -14,6 +14,7 @@ from manager.orchestrator.core.exclusive_jobs import (
     find_lost_attempt,
     is_open_attempt,
 )
+from manager.orchestrator.core.job_overlap import has_tasks_to_come
 from manager.orchestrator.core.restart import is_finished
 from manager.runs.core.one_off import describe_task
 from manager.state.core.additions import FIELDS
@@ -54,7 +55,7 @@ def start_run(tx: Transaction, service: Service) -> Service | None:
     if (lost := find_lost_attempt(tx, service)) is not None and is_open_attempt(lost):
         raise Conflict(f"job {service.spec.Name}: {explain_unknown_outcome(tx, lost)}")
     overlap = OverlapPolicy.SKIP if schedule is None else schedule.overlap
-    is_active = _is_active(run, tasks, now_ns) or is_partly_started(tx, service)
+    is_active = _is_active(run, tasks, now_ns) or has_tasks_to_come(tx, service)
     if overlap is not OverlapPolicy.REPLACE and is_active:
         if overlap is OverlapPolicy.WAIT:
             return None

@@ -23,7 +23,7 @@ from manager.services.update import update_service
 from manager.state.objects.service import JobRun
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.tasks import TaskState
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.orchestrator.core.world import job, replicas, spec
 
@@ -138,31 +138,35 @@ async def test_run_is_skipped_while_the_previous_one_is_active() -> None:
         await cluster.settle(lambda: runs(cluster, service_id) == [1, 2])
 
 
-async def test_no_run_starts_between_two_tasks_of_the_previous_run(monkeypatch) -> None:
+@pytest.mark.parametrize(("total", "first_state"), [(2, S.COMPLETE), (1, S.FAILED)])
+async def test_no_run_starts_between_two_tasks_of_the_previous_run(
+    monkeypatch, total, first_state
+) -> None:
     async def stay_busy(_: OrchestrateLoop) -> float:
         return 1.0
 
-    async def complete_task() -> None:
+    async def end_task(state: TaskState) -> None:
         await cluster.settle(lambda: S.RUNNING in [t.status.State for t in cluster.tasks(job_id)])
-        task = max(cluster.tasks(job_id), key=lambda task: task.slot)
-        await cluster.agents[task.node_id].report(task.id, S.COMPLETE)
+        (task,) = (t for t in cluster.tasks(job_id) if t.status.State is S.RUNNING)
+        await cluster.agents[task.node_id].report(task.id, state)
 
     async with service_cluster() as cluster:
         waiting = cron_spec(at="* * * * *", overlap="wait")
-        job_id = await cluster.create(replace(waiting, Mode=job(1, 2)))
+        retried = replace(waiting.TaskTemplate, RestartPolicy=RestartPolicy(Delay=0, MaxAttempts=1))
+        job_id = await cluster.create(replace(waiting, Mode=job(1, total), TaskTemplate=retried))
         await pass_time(cluster, 2)
         await cluster.settle(lambda: runs(cluster, job_id) == [1])
         await pass_time(cluster, 2)
         with monkeypatch.context() as patch:
             patch.setattr(OrchestrateLoop, "reconcile", stay_busy)
-            await complete_task()
+            await end_task(first_state)
             assert "still running" in (await force(cluster, job_id))[0]
             store = cluster.cluster.env.store
             assert await store.update(lambda tx: start_run(tx, cluster.service(job_id))) is None
             assert cluster.service(job_id).job.iteration == 1
         cluster.advance(1)
 
-        await complete_task()
+        await end_task(S.COMPLETE)
 
         await cluster.settle(lambda: runs(cluster, job_id) == [1, 2])
 
