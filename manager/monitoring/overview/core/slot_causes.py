@@ -8,10 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.crashes import describe_error
-from manager.orchestrator.claims.core.placement import (
-    describe_serving,
-    find_serving_task,
-)
+from manager.orchestrator.claims.core.placement import find_serving_task
 from manager.orchestrator.core.crash_loops import CRASH_LOOP_EXITS
 from manager.orchestrator.core.restart import is_finished
 from manager.reporting.finding import suggest_ps_command
@@ -43,6 +40,7 @@ class UnfilledSlotCause(Struct, frozen=True):
     message: str
     level: Level = Level.ERROR
     log_task_id: str = ""
+    is_unknown: bool = False
 
 
 _DEPENDENCY_EXITED: Final = UnfilledSlotCause(
@@ -68,9 +66,12 @@ def explain_unfilled_slot(
     if (serving := find_serving_task(view, tasks)) is None:
         return cause
     name = view.nodes.require(serving.node_id).display_name
-    message = f"{name} is down, {describe_serving(serving)}"
+    message = (
+        f"{name} is down, so the state of {serving.slot_name} is unknown. It still gets traffic: "
+        "start that node's daemon, or let it reach the managers"
+    )
     if cause.reason in ("volume", "node-down"):
-        return UnfilledSlotCause("node-down", message, Level.WARNING)
+        return UnfilledSlotCause("node-down", message, Level.WARNING, is_unknown=True)
     return replace(cause, message=f"{message}; its replacement: {cause.message}")
 
 

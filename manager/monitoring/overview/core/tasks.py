@@ -157,13 +157,13 @@ def _check_slots(
         if node_ids is None and not MAY_EXIT.is_set(service.spec.Labels):
             summaries.put("is_complete", service, value=True)
         return
-    running += sum(find_serving_task(view, tasks) is not None for tasks in unfilled)
+    may_serve = any(find_serving_task(view, tasks) is not None for tasks in unfilled)
     causes = [explain_unfilled_slot(view, service, tasks, now_ns) for tasks in unfilled]
     starting = UnfilledSlotCause("starting", "starting", Level.PROGRESS)
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
     wait_reason = find_wait(view, service).reason
-    is_down = service.job is None and not running and _is_outage(unfilled, now_ns)
+    is_down = service.job is None and not (running or may_serve) and _is_outage(unfilled, now_ns)
     if is_down and cause.level is not Level.ERROR:
         message = f"waits for {wait_reason}" if wait_reason else cause.message
         cause = replace(cause, reason="start-delayed", message=message, level=Level.ERROR)
@@ -174,12 +174,12 @@ def _check_slots(
             return
     elif cause.reason == "slow-start" and wait_reason:
         cause = replace(cause, message=f"{SLOW_START_MESSAGE}: waits for {wait_reason}")
-    counts = f"{running} of {desired} tasks run: " if service.job is None else ""
+    counts = f"{running} of {desired} tasks run: " if service.job is None and not may_serve else ""
     started_ns = min((_estimate_start_ns(view, tasks) for tasks in unfilled), default=0)
     window_ns = WINDOW_NS
     if service.job is not None and (runs := find_failed_runs(view, service)) is not None:
         started_ns, window_ns = runs.started_ns, runs.window_ns
-    yield reporter.report(
+    finding = reporter.report(
         cause.level,
         cause.reason,
         counts + cause.message,
@@ -189,6 +189,7 @@ def _check_slots(
         started_ns=0 if cause.level is Level.PROGRESS else started_ns,
         window_ns=window_ns,
     )
+    yield replace(finding, IsUnknown=cause.is_unknown)
 
 
 def _estimate_start_ns(view: View, tasks: list[Task]) -> int:

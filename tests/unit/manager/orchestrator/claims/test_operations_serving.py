@@ -52,13 +52,14 @@ def test_replacement_says_that_the_task_still_serves(cluster, home):
     )
 
 
-def test_status_counts_the_task_that_still_serves(cluster, home):
+def test_status_does_not_know_whether_the_task_has_crashed(cluster, home):
     (finding,) = list_findings(cluster.env, "service")
 
-    assert (finding.Level, finding.Reason, finding.Message) == (
+    assert (finding.IsUnknown, finding.Level, finding.Reason, finding.Message) == (
+        True,
         "warning",
         "node-down",
-        f"1 of 1 tasks run: host-{home} is down, but db.1 still serves there: {REMEDY}",
+        f"host-{home} is down, so the state of db.1 is unknown. It still gets traffic: {REMEDY}",
     )
 
 
