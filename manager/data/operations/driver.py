@@ -63,7 +63,9 @@ class OperationRun:
         """Return the current state of the cluster."""
         return self.store.view()
 
-    async def step(self, node_id: str, step: VolumeStep, result_type: type[T]) -> T:
+    async def step(
+        self, node_id: str, step: VolumeStep, result_type: type[T], *, keeps_output: bool = True
+    ) -> T:
         """Run a step on a node. Errors: StepFailed, Unavailable."""
         if (node := self.view().nodes.get(node_id)) is None:
             raise StepFailed("its node was removed from the swarm")
@@ -72,7 +74,7 @@ class OperationRun:
                 self.open_stream, node, step, result_type, self._set_progress, self.view().version
             )
         except StepFailed as error:
-            if error.output:
+            if error.output and keeps_output:
                 await self.keep_output(error.output)
             raise
         finally:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import Cancelled, Driver, OperationRun
+from manager.data.operations.steps import StepFailed
 from manager.data.restores.core.progress import get_restore
 from manager.data.restores.load import load_dump
 from manager.data.stack_copies.core.source import build_dump, get_origin, locate_source
@@ -27,6 +28,7 @@ from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.data_copies import map_awaited_copies
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.peer_address import get_peer_address
+from manager.state.queries.scopes import find_stack_scope
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.services import VOLUME_USE
@@ -39,6 +41,7 @@ from skep.api.types.volume_steps import (
     InstallVolume,
     KeptCopy,
     OfferVolumes,
+    StageDump,
     StepDone,
     VolumeDefinition,
     VolumeOffer,
@@ -158,7 +161,7 @@ async def _fetch_dump(run: OperationRun) -> None:
         await run.step(node.id, empty, StepDone)
         await _run_pass(run, node, [name], step.Index)
     await run.update(partial(_begin_read, node, f"dumping {source.name}"))
-    await _give_way(run, run.step(node.id, step, StepDone))
+    await _give_way(run, _run_dump(run, node, step))
     if is_local:
         # This syncs the dump, as a pass does. A load may accept one that a power cut has truncated.
         sync = CheckInstall(OperationID=run.id, Source=name, Name=run.operation.volumes[0])
@@ -168,6 +171,21 @@ async def _fetch_dump(run: OperationRun) -> None:
     await _run_pass(run, node, [name], step.Index)
     with suppress(SkepError):  # the operation's cleanup repeats it, but only after the load
         await run.step(node.id, DiscardStaging(OperationID=run.id), StepDone)
+
+
+async def _run_dump(run: OperationRun, node: Node, step: StageDump) -> None:
+    """Stage a dump. Its errors may quote credentials, which the right to copy does not cover."""
+    view, source = run.view(), get_origin(run.operation).stack
+    is_same_scope = find_stack_scope(view, source) == find_stack_scope(view, run.operation.owner)
+    try:
+        await run.step(node.id, step, StepDone, keeps_output=is_same_scope)
+    except StepFailed as error:
+        if is_same_scope or not error.output:
+            raise
+        raise StepFailed(
+            f"{error.message}; its output is not kept, since {source} is outside this stack's "
+            f"scope: ask the owners of {source} to check the dump"
+        ) from error
 
 
 async def _fetch_files(run: OperationRun) -> None:

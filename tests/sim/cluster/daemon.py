@@ -51,12 +51,13 @@ class SimulatedDaemon:
         self._vital_fault = asyncio.Event()
         self.supervisor = FaultySupervisor(process, machine.random.random, LOOP_BACKOFF)
         self.membership = SwarmMembership()
+        self.access = AccessReplica()
         self._machine = machine
         self._stop = asyncio.Event()
         self._has_live_restore = True
         port = create_port(machine.data_root / "api-port.json", process)
         self._context = DaemonContext(
-            None, None, process, machine.random.random, self.membership, AccessReplica(), port
+            None, None, process, machine.random.random, self.membership, self.access, port
         )
         address = machine.address
         self.env = SwarmEnv(

@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 
+from agent.data.commands import CommandFailed
 from skep.api.errors import Unavailable
 from skep.api.types.volume_steps import STAGING_PREFIX
+from tests.fakes.records import FakeRecords
 from tests.sim.cluster.data_copies import CLEANED, CopiedStack, build_services
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.world import wait_until
@@ -141,3 +143,17 @@ async def test_copy_of_files_fails_once_they_could_be_deleted(cluster, passes):
     await cluster.request("DELETE", "/services/staging_web")
 
     assert "staging no longer mounts staging_files" in await stack.settle()
+
+
+@pytest.mark.parametrize("stacks", [["staging"], ["staging", "pr"]])
+@simulated(1)
+async def test_output_of_a_failed_dump_stays_in_the_scope_of_its_source(cluster, dumps, stacks):
+    await cluster["m1"].daemon.access.load(FakeRecords())
+    scope = {"Name": "a", "Stacks": stacks, "Managers": True}
+    await cluster.request("POST", "/cluster/access", {"Scopes": [scope]})
+    stack = await CopiedStack(cluster).install()
+    dumps.error = CommandFailed("the dump command exited with code 1", ["password hunter2"])
+
+    assert "exited with code 1" in await stack.deploy()
+
+    assert ("hunter2" in str(await cluster.request("GET", "/stacks/pr"))) == ("pr" in stacks)
