@@ -15,6 +15,7 @@ from typing import Final, TypeAlias
 from msgspec.structs import replace
 
 from manager.dispatcher.core.overlays import DirtySet
+from manager.rollouts.core.traffic import split_side_id
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from skep.api.types.cluster_networks import ClusterNetwork
@@ -123,12 +124,18 @@ class Feed:
                 if not supports_target_deltas:
                     dirty.services.update(dirty.targets)
                 elif not supports_canary_deltas:
-                    routed_ids = dirty.targets.keys() & self._canaries.keys()
-                    dirty.services.update(
-                        i for i in routed_ids if canary_side_id(i) in dirty.targets
-                    )
+                    dirty.services.update(self._list_changed_rollouts(dirty))
                 self._updates[key] = self._build_update(dirty)
         return self._updates[key]
+
+    def _list_changed_rollouts(self, dirty: DirtySet) -> list[str]:
+        """Return the canary sides with changed targets, and their services.
+
+        Nodes up to 0.4.0 weigh a service by its canary side, but apply deltas in any order.
+        """
+        ids = {split_side_id(id_)[0] for id_ in dirty.targets} & self.services.keys()
+        pairs = ((id_, canary_side_id(id_)) for id_ in ids)
+        return [id_ for pair in pairs if pair[1] in dirty.targets for id_ in pair]
 
     def _put_member(self, member_id: str, member: Member | None) -> bool:
         old = self.members.pop(member_id, None)
@@ -189,8 +196,7 @@ class Feed:
             removed_services=tuple(id_ for id_ in dirty.services if id_ not in services),
             targets=tuple(
                 self._build_targets_change(service_id, task_ids)
-                # Nodes up to 0.4.0 need a rollout's sides before the service itself.
-                for service_id, task_ids in sorted(dirty.targets.items(), reverse=True)
+                for service_id, task_ids in dirty.targets.items()
                 if service_id not in dirty.services
             ),
         )
