@@ -82,7 +82,9 @@ def test_blue_green_switches_and_a_failed_smoke_test_rolls_back(manager: Host) -
 
         closed_port = example("blue-green.md", "smoke", {"preview/": "preview:1/"})
         project.override(**yaml.safe_load(closed_port)["services"])
-        assert "rollout aborted: smoke test" in project.run("VERSION=2 skep deploy", 1)
+        output = project.run("VERSION=2 skep deploy", 1)
+        assert "rollout aborted: smoke test" in output
+        assert "Connection refused" in output
         assert "Connection refused" in project.run("skep logs smoke")
         site.wait_for_versions("3")
 

@@ -26,12 +26,13 @@ from manager.rollouts.core.traffic import (
 from manager.state.core.query import View
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.replication import find_serving_primary, is_replication_group
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.scopes import find_hidden_alias
+from manager.state.queries.scopes import find_hidden_alias, get_short_name
 from manager.state.queries.targets import is_live_task
 from skep.api.labels.ingress import health_port, is_local_only
 from skep.api.labels.replication import has_role_probe
@@ -116,7 +117,11 @@ def build_overlay_service(
         # Nodes need the list of canary tasks to preserve the canary's share of traffic when they
         # drop unreachable targets.
         is_needed = not network.spec.Ingress or endpoint_id == canary_side_id(service_id)
-        return _build_dns_only_service(view, service, endpoint_id, tasks) if is_needed else None
+        return (
+            _build_dns_only_service(view, service, network, endpoint_id, tasks)
+            if is_needed
+            else None
+        )
     is_ingress, has_rollout = network.spec.Ingress, active_rollout(view, service.id) is not None
     group = _build_group(view, service, network.id, tasks)
     # A group's target port moves with its primary.
@@ -170,13 +175,17 @@ def _build_group(
 
 
 def _build_dns_only_service(
-    view: View, service: Service, endpoint_id: str, targets: list[Task]
+    view: View, service: Service, network: Network, endpoint_id: str, targets: list[Task]
 ) -> OverlayService | None:
     """Return a DNS-only service that resolves to the canary or the stable tasks."""
     name, tasks = get_side_name_and_tasks(view, service, split_side_id(endpoint_id)[1], targets)
     if not tasks:
         return None
-    return OverlayService(id=endpoint_id, names=(name,), targets={task.id: 1 for task in tasks})
+    # The short name must not take traffic from a namesake, in this stack or on a shared network.
+    stack = get_owner(service)
+    is_free = get_owner(network) == stack and not view.services.count(name=name)
+    names = (name, alias) if is_free and (alias := get_short_name(name, stack)) else (name,)
+    return OverlayService(id=endpoint_id, names=names, targets={task.id: 1 for task in tasks})
 
 
 def _build_member(

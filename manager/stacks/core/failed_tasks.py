@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import get_container_id
+from manager.rollouts.analysis.core.smoke import find_failed_smoke_task
 from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.core.task_errors import get_error, list_failures
@@ -16,8 +17,10 @@ from manager.stacks.core.watch import TrafficProblems
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import find_scope
 from manager.state.queries.secret_versions import get_original_name
 from skep.api.types.stacks import DeployState, FailedTask, ServiceState
 from skep.api.types.tasks import TaskState
@@ -58,7 +61,7 @@ def select_failed_tasks(
     unready = [service for service in services if service.state is not ServiceState.READY]
     has_failing_service = any(service.state in _FAILING_SERVICE_STATES for service in unready)
     recorded_names = {task.Name for task in revision.failed_tasks}
-    tasks = []
+    tasks: list[Task] = []
     for progress in sorted(
         unready, key=lambda service: service.state not in _FAILING_SERVICE_STATES
     ):
@@ -68,7 +71,10 @@ def select_failed_tasks(
         newest = sorted({get_error(t): t for t in failures}.values(), key=lambda t: -t.ended_ns)
         if not newest and (progress.state in _FAILING_SERVICE_STATES or not has_failing_service):
             newest = _find_stuck_task(view, revision, service.id)
-        unrecorded = [task for task in newest if task.name not in recorded_names]
+        smoke = find_failed_smoke_task(view, service.id, revision.meta.created_ns)
+        if smoke and get_container_id(smoke) and _is_in_scope(view, smoke, service):
+            newest.insert(0, smoke)
+        unrecorded = [t for t in newest if t.name not in recorded_names and t not in tasks]
         tasks += unrecorded[:_MAX_TASKS_PER_SERVICE]
     return tasks[:MAX_TASKS]
 
@@ -85,6 +91,10 @@ def select_watched_tasks(
     erring = (view.tasks.get(problem.task_id) for problem in problems.get(service_id, ()))
     tasks = [*(task for task in erring if task and get_container_id(task)), *crashed]
     return [*{task.id: task for task in tasks}.values()][:_MAX_TASKS_PER_SERVICE]
+
+
+def _is_in_scope(view: View, task: Task, service: Service) -> bool:
+    return find_scope(view, view.services.get(task.service_id)) == find_scope(view, service)
 
 
 def _find_stuck_task(view: View, revision: StackRevision, service_id: str) -> list[Task]:

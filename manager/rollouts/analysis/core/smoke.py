@@ -11,6 +11,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.state.objects.service import JobRun, Service
+from manager.state.objects.task import Task
 from manager.state.queries.scopes import is_outside_scope
 from skep.api.errors import Conflict
 from skep.api.labels.table.services import Condition
@@ -66,6 +67,18 @@ def evaluate_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -
     if service.job.iteration != rollout.smoke.iteration:
         return _inconclusive(f"somebody else started {name} again")
     return _evaluate_job_run(view, service, rollout.smoke.iteration)
+
+
+def find_failed_smoke_task(view: View, service_id: str, since_ns: int) -> Task | None:
+    """Return a task that has failed the smoke test of a service's rollout since a given time."""
+    rollout = view.rollouts.get(service_id)
+    if rollout is None or rollout.analysis is None or rollout.smoke is None:
+        return None
+    job = _find_job(view, rollout, rollout.analysis.smoke)
+    if job is None or rollout.smoke.attempt_started_ns < since_ns:
+        return None
+    tasks = [t for t in view.tasks.by(service=job.id) if t.job_iteration == rollout.smoke.iteration]
+    return next(iter(find_failed_tasks(tasks, 0)), None)
 
 
 def _evaluate_job_run(view: View | Transaction, service: Service, iteration: int) -> Verdict | None:

@@ -158,3 +158,12 @@ def test_number_of_tasks_is_bounded(shop: Shop) -> None:
     shop.deploy(stack(*(service(f"s{number}", BROKEN) for number in range(8))))
 
     assert len(list_failed(shop)) == MAX_TASKS
+
+
+def test_failed_smoke_test_comes_before_the_task_that_it_has_tested(shop: Shop) -> None:
+    labels, smoke = CANARY | {"skep.rollout.smoke": "smoke"}, service("smoke", BROKEN, job(1))
+    shop.deploy(stack(service("web", labels=labels), smoke))
+
+    shop.deploy(stack(service("web", "v2", labels=labels), smoke))
+
+    assert [task.Name.partition(".")[0] for task in list_failed(shop)] == ["shop_smoke", "shop_web"]
