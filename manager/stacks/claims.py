@@ -52,6 +52,7 @@ from manager.orchestrator.claims.core.placement import (
 from manager.orchestrator.core.overlap import check_overlap, find_exclusive_source
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
+from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.stacks import list_services
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.types.claims import describe_data
@@ -147,7 +148,7 @@ def _iter_stack_hazards(
             Kind=HazardKind.DATA.value,
             Object=f"stack {stack}",
             Message="with the defaults 0.3.0, new volumes get no home; those that have one keep it",
-            Remedy="deploy with `--defaults 0.4.0`",
+            Remedy=f"deploy with `{suggest_defaults_flag(tx)}`",
         )
 
 

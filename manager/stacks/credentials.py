@@ -36,6 +36,7 @@ from manager.state.objects.stack import (
     StackRevision,
     StackSnapshot,
 )
+from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.secret_versions import (
     find_newest_versions,
@@ -188,7 +189,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
         elif not (
             changeset.defaults.includes(KEPT_SECRETS) or find_in_progress(tx, changeset.stack)
         ):
-            remedy += "; a deploy with --defaults 0.4.0 makes that the stack's default"
+            remedy += f"; a deploy with {suggest_defaults_flag(tx)} makes that the stack's default"
         elif _has_rotation_failed(changeset, current, new.spec.Data):
             message = (
                 f"its rotation has failed: it returns to the value of version {earlier_version}"

@@ -21,6 +21,7 @@ from manager.state.core.names import check_stack_name
 from manager.state.objects.claim import DataCopy
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import DeployCleaning
+from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.data_copies import list_unready_claims
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.node_status import is_up
@@ -98,7 +99,7 @@ def _plan_volumes(
 ) -> None:
     tx, planned = changeset.tx, []
     if not changeset.defaults.includes(VOLUME_HOMES):
-        raise Conflict("copied volumes need homes: deploy with `--defaults 0.4.0` or newer")
+        raise Conflict(f"copied volumes need homes: deploy with `{suggest_defaults_flag(tx)}`")
     source_specs = [s.spec for s in list_services(tx, source) if get_owner(s) == source]
     sources = map_volumes(tx, source, source_specs)
     new = {name: volume for name, volume in volumes.items() if not _exists(tx, volume)}

@@ -37,6 +37,12 @@ def is_change_disabled(view: View | Transaction, change: BehaviorChange) -> bool
     return change.is_disabled_at(get_level(view))
 
 
+def suggest_defaults_flag(view: View | Transaction) -> str:
+    """Return the flag that raises a stack's defaults to the cluster's level, at least to 0.4.0."""
+    level, lowest = get_level(view), CompatibilityLevel.V0_4
+    return f"--defaults {lowest if level.is_below(lowest) else level}"
+
+
 def raise_schema_and_keep_level(tx: Transaction, schema: int) -> None:
     """Raise the state's schema, and store the level that the old schema implied."""
     level = get_level(tx)

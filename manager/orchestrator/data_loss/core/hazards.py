@@ -24,6 +24,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import may_use_volume
 from skep.api.types.hazards import Hazard, HazardKind
@@ -155,7 +156,7 @@ def build_hazard(
     else:
         remedy = f"keep the service with its data: `{format_adopt_command(service, node_name)}`"
         if get_owner(service):
-            remedy += ", or deploy its stack with `--defaults 0.4.0`"
+            remedy += f", or deploy its stack with `{suggest_defaults_flag(state)}`"
     return Hazard(
         Kind=HazardKind.DATA, Object=f"service {service.spec.Name}", Message=message, Remedy=remedy
     )

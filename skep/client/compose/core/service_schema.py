@@ -268,7 +268,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "tmpfs": ignored_by_docker(r.one_or_list_of(read_tmpfs)),
     "build": create_build_reader(_read_extra_hosts, r.dictionary_of(_read_ulimit)),
     "container_name": by_stack_defaults(
-        ignored("it resolves only with --defaults 0.4.0"), r.read_text
+        ignored("it resolves only with --defaults 0.4.0 or later"), r.read_text
     ),
     "domainname": ignored("a service has only a hostname"),
     "expose": read_ignored_silently,
