@@ -25,12 +25,11 @@ from manager.orchestrator.core.overlap import (
     starts_first_by_default,
     with_safe_order,
 )
-from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.data_loss.core.hazards import list_data_hazards
 from manager.orchestrator.drain.core import budget
 from manager.reporting.finding import join_names
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.exited_servers import has_exited_server, list_completed_tasks
+from manager.stacks.core.outages import is_down, iter_serving_tasks
 from manager.stacks.core.restores import find_awaited_dump, list_awaited_dumps
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
 from manager.stacks.groups import explain_group_refusal, find_conversion_hazard
@@ -39,8 +38,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import node_volume_id
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.node_status import get_node_name, is_down_but_serving, may_get_traffic
+from manager.state.queries.node_status import get_node_name, is_down_but_serving
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
@@ -174,12 +174,7 @@ def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
     tx = changeset.tx
     changed_ids = {*changeset.pruned_ids, *(watched.id for watched in changeset.watched)}
     for service in list_services(tx, changeset.stack):
-        if service.id in changed_ids or service.job is not None:
-            continue
-        if _count_serving_tasks(tx, service) or not count_wanted_tasks(tx, service):
-            continue
-        completed_tasks = list_completed_tasks(tx, service, tx.now_ns)
-        if not completed_tasks or has_exited_server(tx, service, tx.now_ns):
+        if service.id not in changed_ids and is_down(tx, service, tx.now_ns):
             yield Hazard(
                 Kind=HazardKind.DOWNTIME.value,
                 Object=f"service {service.spec.Name}",
@@ -247,7 +242,8 @@ def _explain_downtime(
     remedy = f"if two of its tasks may run at once, add {start_first}"
     reason = explain_no_overlap(tx, service)
     if not reason and not changeset.defaults.includes(SAFE_UPDATES):
-        return "by the stack's defaults", f"deploy with `--defaults 0.4.0`, or add {start_first}"
+        remedy = f"deploy with `{suggest_defaults_flag(tx)}`, or add {start_first}"
+        return "by the stack's defaults", remedy
     return f"because {reason or 'its rollback order is stop-first'}", remedy
 
 
@@ -255,13 +251,7 @@ def _replaces_all_at_once(
     tx: Transaction, service: Service, forecast: TaskForecast, policy: UpdateSettings
 ) -> bool:
     """Return whether a single update batch replaces all tasks that currently serve traffic."""
-    serving_count = _count_serving_tasks(tx, service)
+    serving_count = sum(1 for _ in iter_serving_tasks(tx, service))
     limit = None if is_immediate(service) else budget.get_budget(service.spec)
     batch_size = min(policy.parallelism or forecast.Replaced, forecast.Replaced)
     return 0 < serving_count <= (batch_size if limit is None else min(batch_size, max(limit, 1)))
-
-
-def _count_serving_tasks(tx: Transaction, service: Service) -> int:
-    # A task on a lost node keeps its last reported state.
-    targets = filter(is_target, tx.tasks.by(service=service.id))
-    return sum(may_get_traffic(tx.unfiltered.nodes.get(task.node_id)) for task in targets)

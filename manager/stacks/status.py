@@ -13,6 +13,7 @@ from manager.services.core.spec_diff import diff_revisions
 from manager.services.queries import compute_service_status
 from manager.stacks.core.exited_servers import list_completed_tasks
 from manager.stacks.core.machine import advance
+from manager.stacks.core.outages import is_down
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.readiness import describe_unproven
 from manager.stacks.core.service_progress import ServiceProgress
@@ -23,6 +24,7 @@ from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.previews import list_previews
 from manager.state.queries.stacks import NoSuchStack, find_latest, list_revisions, list_services
 from manager.tasks.index_cache import TaskIndexCache
+from skep.api.behavior_changes.v0_5 import UNCHANGED_OUTAGES
 from skep.api.errors import NotFound
 from skep.api.types.revisions import RevisionDiff
 from skep.api.types.stacks import (
@@ -93,7 +95,27 @@ def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCoun
         doubts = {s.spec.Name: describe_unproven(view, s) for s in list_services(view, stack)}
         services = [replace(s, Unproven=doubts.get(s.Name, "")) for s in status.Services]
         status = replace(status, Services=services)
+    if revision is not None and revision is revisions[-1]:
+        status = _mark_outages(view, status, revision, now_ns)
     return status if revision is None else replace(status, FailedTasks=revision.failed_tasks)
+
+
+def _mark_outages(
+    view: View, status: StackStatus, revision: StackRevision, now_ns: int
+) -> StackStatus:
+    """Set `IsDown` for the revision's services, except those that its deploy still works on."""
+    is_settled = revision.state in (DeployState.DEPLOYED, DeployState.PAUSED)
+    if not is_settled or not revision.defaults.includes(UNCHANGED_OUTAGES):
+        return status
+    names = {s.Name for s in status.Services if s.State in (None, ServiceState.READY)}
+    names &= revision.snapshot.services.keys()
+    down = {
+        service.spec.Name
+        for service in list_services(view, status.Name)
+        if service.spec.Name in names and is_down(view, service, now_ns)
+    }
+    services = [replace(s, IsDown=True) if s.Name in down else s for s in status.Services]
+    return replace(status, Services=services)
 
 
 def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:

@@ -40,9 +40,9 @@ BLOCKING_HAZARDS: Final = _stack_default(
     "asks at a terminal, and otherwise fails unless `--accept` names the hazard",
 )
 UNCHANGED_OUTAGES: Final = _stack_default(
-    "a deploy without changes, while a service of the stack is down",
+    "a deploy or the wait for one, while an unchanged service of the stack is down",
     "exits with 0",
-    "exits with 1, unless it has `--detach`",
+    "exits with 1, unless it has `--detach`; its changes stay",
 )
 RENAMED_SERVERS: Final = _stack_default(
     "a new service with the port or host name of a service that `--prune` removes",

@@ -46,6 +46,7 @@ _MAX_CHANGE_BYTES: Final = 35_000
 
 _DETAIL: Final = re.compile(r"\]\.(File\.(UID|GID|Mode)$|VolumeOptions\.Labels\.com\.docker\.)")
 _SUCCESSES: Final = (ExitCode.OK, ExitCode.CHANGES)
+_OUTAGE_HEADLINE: Final = "Deployed, but not all services run"
 _HEADLINES_BY_STATE: Final = {
     DeployState.DEPLOYED: "Deployed",
     DeployState.PAUSED: "The deploy waits for promotion",
@@ -179,14 +180,16 @@ def _choose_headline(verb: str, exit_code: int, status: StackStatus | None) -> s
     if state is DeployState.ROLLED_BACK:
         return "The deploy failed, and was rolled back"
     if exit_code == ExitCode.FAILED:
-        return f"The {verb} failed"
+        has_outage = status and any(service.IsDown for service in status.Services)
+        is_deployed = state is DeployState.DEPLOYED
+        return _OUTAGE_HEADLINE if is_deployed and has_outage else f"The {verb} failed"
     if exit_code == ExitCode.HALTED:
         return "The deploy has stopped, and needs a decision"
     if exit_code in _SUCCESSES and verb == "plan":
         return "Plan"
     if exit_code == ExitCode.OK and state in _HEADLINES_BY_STATE:
         is_down = state is DeployState.DEPLOYED and list_stopped_services(status)
-        return "Deployed, but not all services run" if is_down else _HEADLINES_BY_STATE[state]
+        return _OUTAGE_HEADLINE if is_down else _HEADLINES_BY_STATE[state]
     return f"The result of the {verb} is unknown"
 
 

@@ -209,4 +209,4 @@ def _quote(title: str, text: str) -> Iterator[str]:
 def list_stopped_services(status: StackStatus | None) -> list[str]:
     """Return the services that should have a running task, and have none."""
     services = status.Services if status else ()
-    return [s.Name for s in services if s.DesiredTasks and not s.RunningTasks]
+    return [s.Name for s in services if s.IsDown or (s.DesiredTasks and not s.RunningTasks)]

@@ -14,6 +14,7 @@ from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.stacks import (
     DeployState,
     ServiceState,
+    StackHistoryEntry,
     StackServiceStatus,
     StackStatus,
     WatchState,
@@ -32,9 +33,10 @@ from skep.client.waiting import add_timeout_flag, wait
 
 WAIT_HELP = (
     "Exit codes of the wait: 0: deployed, or paused at a gate with --until-paused; 1: refused, "
-    "rolled back or superseded; 3: a rollout was paused by a failure or by missing data; 4: timed "
-    "out, while the deploy continues; 5: no response from the daemon."
+    "rolled back, superseded, or a service is down; 3: a rollout was paused by a failure or by "
+    "missing data; 4: timed out, while the deploy continues; 5: no response from the daemon."
 )
+_RECOVERY_TIMEOUT_S = 30.0
 _PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
 _AUTH_HINT = "For a private registry, run `docker login`, and deploy with --with-registry-auth."
 _UNWATCHED_NOTE = (
@@ -105,6 +107,7 @@ class _DeployWatch:
         self._tracker = DeployTracker()
         self._started_s = time.monotonic()
         self._hints: Sequence[str] = ()
+        self._recovery_deadline_s: float | None = None
 
     def poll(self, progress: Progress) -> ExitCode | None:
         try:
@@ -129,19 +132,15 @@ class _DeployWatch:
         ]
         summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
-        if exit_code is not None:
-            self.warnings = [
-                f"Warning: service {service.Name} runs, but may be unreachable: {service.Unproven}"
-                for service in status.Services
-                if service.Unproven
-            ]
-            errors = [revision.Reason, *revision.Errors]
-            is_pull_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
-            self.result = [*summary, *hints, *([_AUTH_HINT] if is_pull_denied else [])]
-            if self.until_stable and revision.State is DeployState.DEPLOYED and not revision.Watch:
-                self.result.append(_UNWATCHED_NOTE)
-            if exit_code is ExitCode.OK:
-                self.result += format_environment(status)
+        down = ", ".join(service.Name for service in status.Services if service.IsDown)
+        if exit_code is ExitCode.OK and down:
+            outage = f"No task of {down} is healthy: `skep status` shows the cause."
+            self.result = [*summary, f"{outage} This revision stays in place.", *hints]
+            hints = [f"Waiting for a healthy task of {down}."]
+            exit_code = None if self._may_recover() else ExitCode.FAILED
+        elif exit_code is not None:
+            self.result = [*summary, *hints]
+            self._complete_result(status, revision, exit_code)
         elif revision.State is DeployState.ROLLING_BACK:
             self.result = summary  # printed if the wait ends before the rollback finishes
             headlines = [f"{format_state(self._stack, revision)}."]
@@ -152,6 +151,28 @@ class _DeployWatch:
         is_idle = exit_code is None and revision.State in (DeployState.PAUSED, DeployState.DEPLOYED)
         self._show(progress, status, revision.State, headlines, hints if is_idle else [])
         return exit_code
+
+    def _complete_result(
+        self, status: StackStatus, revision: StackHistoryEntry, exit_code: ExitCode
+    ) -> None:
+        self.warnings = [
+            f"Warning: service {service.Name} runs, but may be unreachable: {service.Unproven}"
+            for service in status.Services
+            if service.Unproven
+        ]
+        errors = [revision.Reason, *revision.Errors]
+        is_pull_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
+        self.result += [_AUTH_HINT] if is_pull_denied else []
+        if self.until_stable and revision.State is DeployState.DEPLOYED and not revision.Watch:
+            self.result.append(_UNWATCHED_NOTE)
+        if exit_code is ExitCode.OK:
+            self.result += format_environment(status)
+
+    def _may_recover(self) -> bool:
+        """Return whether to keep waiting: a client may restart after its database's update."""
+        if self._recovery_deadline_s is None:
+            self._recovery_deadline_s = time.monotonic() + _RECOVERY_TIMEOUT_S
+        return time.monotonic() < self._recovery_deadline_s
 
     def _show(
         self,

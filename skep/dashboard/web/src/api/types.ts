@@ -1009,6 +1009,7 @@ export interface StackServiceStatus {
   State: "ready" | "starting" | "stopping" | "waiting" | "backing_up" | "crashing" | "rolling_out" | "paused" | "halted" | "failed" | "superseded" | null;
   Message: string;
   Unproven: string;
+  IsDown?: boolean;
 }
 
 export interface StackStatus {
