@@ -338,7 +338,7 @@ def test_secret_is_rotated_and_rolled_back(page: Page, manager: Host, tmp_path: 
 
     (tmp_path / "my key").write_bytes(b"\xef\xbb\xbf\xff\x00\r\n")
     button(page, "Rotate").click()
-    page.get_by_label("Or a file").set_input_files(tmp_path / "my key")
+    page.get_by_label("Or upload a file").set_input_files(tmp_path / "my key")
     button(page, "Review").click()
     confirm(page, "Rotate", "skep secret rotate password 'my key'")
     assert read_in_task(3) == b"\xef\xbb\xbf\xff\x00\r\n"

@@ -18,5 +18,5 @@ function keepLargeNumber(key: string, value: unknown, context?: { source: string
   if (typeof value !== "number" || Math.abs(value) <= Number.MAX_SAFE_INTEGER) return value;
   const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
   if (rawJSON && context) return rawJSON(context.source);
-  throw new Error(`this browser would round the number in ${key}: use the command instead`);
+  throw new Error(`this browser would round the number in ${key}: use the command line instead`);
 }

@@ -31,7 +31,7 @@ export function describeHealthCheck(check?: api.HealthConfig | null): [string, s
     check?.Retries && `unhealthy after ${formatCount(check.Retries, "failure")}`,
     check?.StartPeriod && `start period ${formatNs(check.StartPeriod)}`,
   ]);
-  if (!kind) return ["", `the image's, if it has one${timing && ` (${timing})`}`];
+  if (!kind) return ["", `as defined by the image, if at all${timing && ` (${timing})`}`];
   return [kind === "CMD-SHELL" ? words.join(" ") : formatCommand(words), timing];
 }
 

@@ -76,7 +76,7 @@ function ErrorBoundary({ children }: { children: ComponentChildren }) {
   if (!error) return <>{children}</>;
   return (
     <>
-      <PageHeader title="This page has failed" />
+      <PageHeader title="This page cannot be shown" />
       <Notice tone="bad">{String(error)}. If the cluster was upgraded, reload the page.</Notice>
     </>
   );

@@ -20,8 +20,8 @@ export function LoginPage({ session, problem }: { session?: Session; problem?: s
       {session?.Mode === "loopback" && (
         <>
           <p>
-            Open the address that this command prints. Each address works once: if the command is
-            running, press Enter there to get another.
+            Open the address that this command prints. Each address works only once. For a new one,
+            press Enter in the command's terminal.
           </p>
           <Command text="skep dashboard" />
         </>

@@ -28,7 +28,7 @@ export function OutageBanner({ session }: { session: Session }) {
           <strong>The connection is lost.</strong> {capitalize(error.message)}.{" "}
           {hasCommandEnded
             ? "If skep dashboard has ended, run it again."
-            : "This page shows the last known state, and catches up by itself."}
+            : "This page shows the last known state, and will update automatically."}
         </Notice>
       </div>
     );
@@ -38,7 +38,7 @@ export function OutageBanner({ session }: { session: Session }) {
     <div class="outage">
       <Notice tone="bad">
         <strong>The cluster has no leader.</strong> Tasks keep running, but nothing can be changed.
-        This page shows the last known state, and catches up by itself.
+        This page shows the last known state, and will update automatically.
       </Notice>
     </div>
   );

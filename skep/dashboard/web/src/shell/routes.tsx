@@ -50,7 +50,7 @@ export function Page({ segments: [first, name, tab = ""] }: { segments: string[]
   return (
     <>
       <PageHeader title="Not found" />
-      <Empty icon="search" title="No page has this address">
+      <Empty icon="search" title="Page not found">
         <Link to="/">Go to the overview</Link>
       </Empty>
     </>

@@ -75,7 +75,7 @@ async function logInFromAddress(): Promise<void> {
     const { flow, page } = JSON.parse(sessionStorage.getItem(FLOW_ITEM) ?? "{}");
     sessionStorage.removeItem(FLOW_ITEM);
     replaceAddress(page ?? `${BASE}/`);
-    if (!flow) throw new Error("this tab did not start that login: log in again");
+    if (!flow) throw new Error("the login was not started in this tab: log in again");
     await createSession({ Flow: flow, Callback: search.slice(1) });
   }
 }

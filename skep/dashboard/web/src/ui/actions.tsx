@@ -91,7 +91,7 @@ export function ActionDialog(props: DialogProps) {
         <h2 id="dialog-title">{props.title}</h2>
         {props.children}
         <div class="field">
-          <small>The same from a shell</small>
+          <small>Equivalent command</small>
           <Command text={props.command} />
         </div>
         {problem && <Notice tone="bad">{capitalize(problem)}</Notice>}

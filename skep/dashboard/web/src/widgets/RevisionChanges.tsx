@@ -36,7 +36,7 @@ export function RevisionChanges({ base, numbers }: Props) {
           Changes.length === 0 ? (
             <Empty
               icon="stacks"
-              title={From ? "No service differs" : "No earlier revision to compare"}
+              title={From ? "No service has changed" : "No earlier revision to compare"}
             />
           ) : (
             <ChangeList changes={Changes} />

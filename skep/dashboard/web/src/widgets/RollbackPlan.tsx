@@ -24,7 +24,7 @@ export function useRollbackPlan(target: string, body?: object) {
 }
 
 export function RollbackPlan({ plan: { data, error } }: { plan: Query<Plan> }) {
-  if (error) return <Notice tone="warning">There is no plan: {error.message}</Notice>;
+  if (error) return <Notice tone="warning">Cannot plan the rollback: {error.message}</Notice>;
   if (!data) return <Loading />;
   const renderNotices = (tone: "bad" | "warning", texts: string[] = []) =>
     texts.map((text) => (

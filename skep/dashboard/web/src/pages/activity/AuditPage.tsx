@@ -42,7 +42,10 @@ export function AuditPage() {
   );
   return (
     <>
-      <PageHeader title="Audit" subtitle="Changes, logins, terminals, reads of logs, and refusals.">
+      <PageHeader
+        title="Audit"
+        subtitle="Changes, logins, terminals, log access and refused requests."
+      >
         <button type="button" onClick={refreshAll}>
           Refresh
         </button>
@@ -82,7 +85,8 @@ function RecordTable({ records }: { records: AuditRecord[] }) {
   if (!records.length) {
     return (
       <Empty icon="audit" title="No records">
-        The cluster keeps records while it has an access policy. Filters need whole names.
+        Requests are recorded only while the cluster has an access policy. Filters match only full
+        names.
       </Empty>
     );
   }

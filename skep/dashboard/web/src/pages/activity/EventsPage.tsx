@@ -78,7 +78,7 @@ function EventList({ filters, isPaused }: { filters: object; isPaused: boolean }
     if (stream === "connecting") return <Loading />;
     return (
       <Empty icon="events" title="No events yet">
-        New events appear here. Filters need whole names.
+        New events appear here. Filters match only full names.
       </Empty>
     );
   }

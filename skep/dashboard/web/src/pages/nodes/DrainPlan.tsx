@@ -32,7 +32,7 @@ export function DrainPlanView({ query }: { query: Query<DrainPlan> }) {
           {plan.Moves.length ? <Moves moves={plan.Moves} /> : <p>No task has to move.</p>}
           {plan.Copies.length > 0 && (
             <p>
-              Another node first gets these images, which no registry has:{" "}
+              These images are in no registry, so they are first copied to another node:{" "}
               {plan.Copies.map(({ Image }) => formatImage(Image)).join(", ")}.
             </p>
           )}

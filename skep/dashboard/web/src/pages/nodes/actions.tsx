@@ -58,7 +58,7 @@ function DrainDialog({ node: { ID, Name } }: { node: NodeSummary }) {
       done={`Draining ${Name}`}
     >
       <p>
-        The node gets no new tasks, and its tasks leave as shown below. Any that are left at the
+        The node gets no new tasks, and its tasks move as shown below. Tasks that remain at the
         deadline are stopped.
       </p>
       <label class="field">

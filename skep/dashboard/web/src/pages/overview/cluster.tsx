@@ -80,7 +80,7 @@ function QuorumBadge({ status }: { status: ClusterStatus }) {
   const voters = status.Members.filter((member) => member.IsVoter);
   const spare =
     voters.filter((voter) => voter.IsReachable).length - Math.floor(voters.length / 2) - 1;
-  if (spare === 0) return <Badge state="no manager may fail" tone="warning" />;
+  if (spare === 0) return <Badge state="no manager to spare" tone="warning" />;
   return <Badge state={`${formatCount(spare, "manager")} may fail`} tone="good" />;
 }
 

@@ -46,7 +46,7 @@ function NoRollout({ service: { Name, Stack } }: { service: ServiceSummary }) {
         title="No rollout yet"
         command={useMay()("update service", Stack) && command}
       >
-        With a rollout strategy, the next version gets its traffic step by step, and appears here.
+        Set a rollout strategy to shift traffic to the next version step by step.
       </Empty>
     </div>
   );
@@ -89,7 +89,7 @@ function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string })
           </p>
         )}
         {!isActive(State) && (
-          <p class="muted">The shares, graphs and checks below are the last ones before its end.</p>
+          <p class="muted">The shares, graphs and checks below are from the end of the rollout.</p>
         )}
         {rollout.IsOutdated && (
           <Notice tone="neutral">The service has been updated since this rollout.</Notice>

@@ -61,7 +61,7 @@ function describeStep(
     return {
       tone: "busy",
       fraction: 1,
-      note: rollout.StableTasks ? "Old tasks stand by" : "Checks continue",
+      note: rollout.StableTasks ? "Old tasks on standby" : "Checks continue",
     };
   const holdS = (step.Hold ?? 0) / 1e9;
   const note = elapsedS < holdS ? `${formatDuration(holdS - elapsedS)} left` : "Waits for checks";

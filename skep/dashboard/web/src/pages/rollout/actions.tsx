@@ -30,7 +30,7 @@ function describeVerbs(rollout: RolloutStatus): Record<RolloutVerb, VerbText> {
     "promote-full": {
       label: "Skip to 100%",
       done: "Promoted",
-      effect: `Revision ${NewRevision} gets all traffic, without the steps in between.`,
+      effect: `Revision ${NewRevision} skips the remaining steps and gets all traffic.`,
     },
     complete: {
       label: "Complete",

@@ -15,7 +15,7 @@ export function SecretsPage() {
   const command = useMay()("create secret") && "docker secret create db-password password.txt";
   return (
     <>
-      <PageHeader title="Secrets" subtitle="These pages never show a value." />
+      <PageHeader title="Secrets" subtitle="The dashboard never shows a secret's value." />
       <Card title="All secrets" tools={<SearchBox label="Search secrets" />}>
         <PagedTable
           list={list}

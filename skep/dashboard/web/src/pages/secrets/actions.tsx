@@ -73,7 +73,7 @@ export function RotateDialog({ secret: { Name, Source } }: { secret: SecretSumma
             />
           </label>
           <label class="field">
-            Or a file, byte for byte
+            Or upload a file
             <input type="file" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
           </label>
         </>
@@ -98,7 +98,7 @@ function describeUpdate({ Action, Tasks, Strategy }: PlannedUpdate): string {
     restart: `replaces ${tasks}${Strategy && `, in a ${Strategy} rollout`}`,
     signal: `changes the file in ${tasks}, and sends a signal`,
     switch: `changes the file in ${tasks}, without a restart`,
-    "next run": "uses it from its next run on",
+    "next run": "uses it in its next run",
     reread: "reads it again, without a restart",
   }[Action];
 }
@@ -114,7 +114,7 @@ export function RollBackSecret({ name, version }: { name: string; version: numbe
         run={() => post(path`/secrets/${name}/rollback`, { To: version })}
         done={`Rolled ${name} back`}
       >
-        <p>That value becomes current under a new number, and the services are updated to it.</p>
+        <p>That value is saved as a new version, and the services switch to it.</p>
       </ActionDialog>
     </ActionButton>
   );

@@ -9,7 +9,7 @@ import { Backup, Standby, useVolumes } from "~/widgets/volumes";
 
 const PLACEMENTS: Record<string, string> = {
   home: "not chosen yet",
-  "per-node": "each node has its own",
+  "per-node": "one on each node",
   remote: "shared storage",
   none: "none",
 };

@@ -82,7 +82,7 @@ function RunDialog({ service: { ID, Name } }: Props) {
       run={run}
       done={`Started a run of ${Name}`}
     >
-      <p>The job runs once. A schedule keeps its times.</p>
+      <p>The job runs once. Scheduled runs keep their times.</p>
     </ActionDialog>
   );
 }
@@ -104,7 +104,7 @@ function RestartDialog({ service }: Props) {
     >
       <p>
         {isJob
-          ? "The job runs now. A schedule keeps its times."
+          ? "The job runs now. Scheduled runs keep their times."
           : "All tasks are replaced. With a rollout strategy, this starts a rollout, which waits at its gates."}
       </p>
       <RolloutWarning service={service} />
@@ -141,7 +141,7 @@ function RollbackDialog({ service, revision, wasAborted }: RollbackProps) {
     >
       <p>
         All tasks get that revision's spec, without a canary. The number of replicas and the labels
-        stay.
+        do not change.
       </p>
       {wasAborted && <Notice tone="warning">The rollout of this revision was aborted.</Notice>}
       <RolloutWarning service={service} />

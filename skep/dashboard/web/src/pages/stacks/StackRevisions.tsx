@@ -28,7 +28,8 @@ export function StackRevisions({ stack }: { stack: string }) {
   if (query.data?.length === 0) {
     return (
       <Empty icon="stacks" title="No revisions">
-        Only <code>skep stack deploy</code> records them. Each service has its own revisions.
+        Only <code>skep stack deploy</code> records a stack's revisions. Each service also has its
+        own.
       </Empty>
     );
   }

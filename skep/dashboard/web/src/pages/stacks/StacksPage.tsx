@@ -28,7 +28,7 @@ export function StacksPage() {
           list={list}
           empty={
             <Empty icon="stacks" title="No stacks yet" command={command}>
-              A stack is the services of one compose file.
+              A stack groups the services of one compose file.
             </Empty>
           }
           columns={[

@@ -79,7 +79,7 @@ export function TerminalView({ task }: { task: TaskSummary }) {
         {!status && (
           <Empty
             icon="terminal"
-            title={form ? `Connect to run a command in ${task.Name}` : "This task does not run"}
+            title={form ? `Connect to run a command in ${task.Name}` : "This task is not running"}
           />
         )}
         <div ref={frame} class="terminal-frame" hidden={!status}>
