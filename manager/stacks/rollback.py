@@ -99,6 +99,7 @@ async def roll_back_stack(
     images = await check_snapshot_images(env, snapshot)
 
     def change(tx: Transaction) -> StackDeployResponse:
+        _check_latest(tx, stack, request.IfLatest)
         if hurried := _find_hurried_rollback(tx, stack, request):
             _make_rollbacks_immediate(tx, stack, request)
             return StackDeployResponse(Revision=hurried.number, Defaults=hurried.defaults)
@@ -132,6 +133,15 @@ async def roll_back_stack(
         return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 
     return await env.store.update(change)
+
+
+def _check_latest(tx: Transaction, stack: str, number: int) -> None:
+    """Refuse to undo a revision that the client has not seen, such as another user's rollback."""
+    if number and (latest := find_latest(tx, stack)) and latest.number != number:
+        raise Conflict(
+            f"another command has just started revision {latest.number} ({latest.summary}), so "
+            f"this rollback changes nothing: see `skep stack status {stack}`"
+        )
 
 
 def _find_hurried_rollback(

@@ -174,9 +174,11 @@ class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True
     RestoreSecrets: whether secrets are rolled back too. If unset, the stack's defaults apply.
     Immediate: replace all tasks at once, without waiting for old tasks' stop delays or streams.
     Accept: the names of the blocking hazards that do not stop this rollback.
+    IfLatest: if set, the rollback is refused unless this is still the stack's newest revision.
     """
 
     Revision: int = 0
+    IfLatest: int = 0
     Immediate: bool = False
     Accept: list[str] = field(default_factory=list)
     Message: str = ""

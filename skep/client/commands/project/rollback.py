@@ -42,6 +42,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 def _roll_back(args: argparse.Namespace) -> int | None:
     with open_stack(args, "Outside a stack, run `skep service rollback`.") as stack:
         api, revision = connect(args), stack.Revision
+        args.if_latest = revision.Number if revision and args.to is None else 0
         if revision is not None and not revision.State.is_final:
             can_hurry = args.now and stack.Defaults.includes(HURRIED_ROLLBACKS)
             is_hurried = can_hurry and revision.State is DeployState.DEPLOYING and not args.dry_run

@@ -205,6 +205,7 @@ def _fetch_certificate_errors(api: ApiClient, spec: StackSpec) -> list[str]:
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
     add_stack_argument(parser)
+    parser.set_defaults(if_latest=0)  # set by `skep rollback`
     parser.add_argument(
         "--to", type=int, metavar="REVISION", help="a revision number from `skep stack history`"
     )
@@ -227,7 +228,7 @@ def _roll_back(args: argparse.Namespace) -> int:
         raise UsageError("--to needs a revision number: they count from 1")
     request = StackRollbackRequest(Revision=args.to or 0, Deadline=round(args.deadline * 1e9))
     request = replace(request, RestoreSecrets=args.restore_secrets, Message=args.message)
-    request = replace(request, Immediate=args.now)
+    request = replace(request, Immediate=args.now, IfLatest=args.if_latest)
     if args.dry_run:
         return _plan_rollback(args, request)
     return _start_and_wait(connect(args), args, args.stack, "rollback", request)
