@@ -48,7 +48,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         # Remove the tasks first: after a crash, the node is then still a member and can retry.
         if node_id:
             await env.remove_tasks(node_id)
-        await discard_node(env, node)
+        await _forget_node(env)
         await node.announce_leave()
 
 
@@ -57,6 +57,10 @@ async def discard_node(env: SwarmEnv, node: SwarmNode) -> None:
     await node.stop()
     if node.has_host_state and node.node_id:  # after an init or a join that failed late
         await env.remove_tasks(node.node_id)
+    await _forget_node(env)
+
+
+async def _forget_node(env: SwarmEnv) -> None:
     env.membership.node = None
     await env.file.clear()
 

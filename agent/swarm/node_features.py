@@ -21,6 +21,7 @@ class NodeFeatures:
     def __init__(self, features: Sequence[Hooks], supervisor: LoopSupervisor) -> None:
         self._features = features
         self._supervisor = supervisor
+        self._has_settings = False
         self._heartbeats = [hooks.heartbeat for hooks in features if hooks.heartbeat is not None]
         self.vital_loops = [hooks.vital_loop for hooks in features if hooks.vital_loop is not None]
         self.loops = merge_loops(hooks.loops for hooks in features)
@@ -33,7 +34,7 @@ class NodeFeatures:
     @property
     def has_host_state(self) -> bool:
         """Whether a feature has changed the host, so that even a failed join must leave."""
-        return any(hooks.has_host_state() for hooks in self._features)
+        return self._has_settings or any(hooks.has_host_state() for hooks in self._features)
 
     async def start(self) -> None:
         """Prepare the first session."""
@@ -50,6 +51,7 @@ class NodeFeatures:
 
     async def apply_settings(self, message: SessionMessage) -> None:
         """Apply a session message."""
+        self._has_settings = True
         for hooks in self._features:
             await hooks.on_settings(message)
 

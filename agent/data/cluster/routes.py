@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import Annotated, Final
 
 import msgspec
@@ -12,11 +13,11 @@ from starlette.requests import Request
 from agent.data.cluster.restore import restore_cluster
 from agent.swarm.init import check_init, init
 from agent.swarm.routes import Swarm
-from engine.routes.envs import Images
-from skep.api.errors import Conflict, SkepError
+from engine.routes.envs import Containers, Images
+from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.http.bodies import StreamResponse, body
 from skep.api.http.openapi import describe
-from skep.api.http.principals import annotate
+from skep.api.http.principals import annotate, get_access_request
 from skep.api.http.routing import Router
 from skep.api.types.cluster_backups import RepositoryRestoreRequest, RestoreEvent
 from skep.api.types.swarm import SwarmInitRequest
@@ -31,6 +32,7 @@ _HEARTBEAT_S: Final = 2.0
 async def restore_from_repository(
     env: Swarm,
     images: Images,
+    containers: Containers,
     request: Request,
     restore: Annotated[RepositoryRestoreRequest, body(RepositoryRestoreRequest)],
 ) -> StreamResponse:
@@ -46,12 +48,17 @@ async def restore_from_repository(
     events: asyncio.Queue[RestoreEvent] = asyncio.Queue()  # a few events for each image
 
     async def create_swarm(path: str, key: str) -> str:
+        # The restored cluster's policy admits only root at first, and may not know this user.
+        if (access := get_access_request(request.scope)) is not None:
+            access.is_revocable = False
         return await init(env, addresses, backup=path, backup_key=key, is_from_repository=True)
 
     async def run() -> None:
         try:
             async with env.membership.restore_lock:
                 result = await restore_cluster(images, restore, create_swarm, events.put_nowait)
+            with suppress(Unavailable):  # the user's next request needs the policy's grants
+                await containers.scopes.wait_until_current()
             events.put_nowait(RestoreEvent(Result=result))
         except (SkepError, OSError) as error:
             message = error.message if isinstance(error, SkepError) else str(error)

@@ -149,6 +149,7 @@ class AccessRequest(Struct):
     checked_rights:  None before the access check. Read it through `rights`.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
+    is_revocable:  false once the request itself brings a policy, which must not cancel it.
     find_owner:  finds the owners of the objects in a restricted user's response.
     annotations: None unless the audit log records the request.
     """
@@ -165,6 +166,7 @@ class AccessRequest(Struct):
     is_revoked: bool = False
     annotations: AuditAnnotations | None = None
     find_owner: Callable[[AccessRequest], OwnedObject] | None = None
+    is_revocable: bool = True
 
     @property
     def rights(self) -> Rights | Unrestricted:

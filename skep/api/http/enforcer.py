@@ -86,7 +86,7 @@ class PolicyEnforcer:
                 self._cancel_stream(request)
 
     def _is_revoked(self, request: AccessRequest) -> bool:
-        is_enforced = self.is_enforced(request.principal)
+        is_enforced = request.is_revocable and self.is_enforced(request.principal)
         return is_enforced and not self.roles.is_still_allowed(request, self._now_s())
 
     def _cancel_stream(self, request: AccessRequest) -> None:

@@ -2,10 +2,13 @@
 
 import re
 import secrets
+import subprocess
 
+import msgspec
 import pytest
 
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.cluster_backups import RepositoryRestoreRequest, RestoreEvent
 from tests.integration.cluster.access import add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.lan_registry import run_lan_registry
@@ -114,3 +117,28 @@ def test_images_keep_their_platforms_and_scopes_and_a_failed_restore_leaves_noth
         for path in (f"/images/{image_id}/json", "/images/shop_app:latest/json"):
             assert [user.request("GET", path, host=fresh)[0] for user in (shop, blog)] == [200, 404]
         assert "already part of a swarm" in shell.run(fresh, f"{RESTORE} good", exit_code=1)
+
+
+@pytest.mark.timeout(300)
+def test_restored_policy_does_not_end_the_restore_of_a_user_other_than_root():
+    with hosts_on_a_lan(2) as (manager, fresh), run_s3(manager.network) as s3:
+        create_swarm([manager], managers=1)
+        start_all([fresh])
+        grant = Grant(User="unix:nobody", Role="admin", Scope="*")
+        apply_policy(manager, AccessPolicy(Grants=[grant]))
+        secret = s3.build_secret(SKEP_CLUSTER_KEY=new_key())
+        manager.docker("secret", "create", "backups", "-", stdin=secret.encode())
+        shell.run(manager, BACK_UP)
+        manager.kill_processes()
+        fresh.root.chmod(0o711)
+        request = msgspec.json.encode(RepositoryRestoreRequest(Repository=secret.encode()))
+
+        events = call_as_nobody(fresh, "/cluster/restore-repository", "--json", request)
+
+        result = msgspec.json.decode(events.splitlines()[-1], type=RestoreEvent).Result
+        assert result.ClusterID == msgspec.json.decode(call_as_nobody(fresh, "/swarm"))["ID"]
+
+
+def call_as_nobody(host, path, *options):
+    command = ["curl", "-fsS", "--unix-socket", host.socket, *options, f"http://localhost{path}"]
+    return subprocess.check_output(command, user="nobody", group=host.socket.stat().st_gid, env={})

@@ -8,6 +8,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from agent.hooks import Hooks
 from agent.host.core.addresses import NoSystemAddress
 from agent.swarm.core.node_state import SavedNodeState
 from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
@@ -17,6 +18,7 @@ from agent.swarm.ports.manager import ManagerFailed, ManagerReady
 from skep.api.errors import Internal
 from skep.api.swarm_errors import AlreadyInSwarm
 from skep.api.types.swarm import SwarmInitRequest
+from skep.process.components import Components
 from tests.unit.agent.swarm.harness import SwarmHarness
 
 
@@ -172,3 +174,24 @@ def test_advice_after_a_time_out_fits_its_reason(
     message = InitTimedOut(60, reason).message
 
     assert ("--listen-addr" in message, "too slow" in message) == (blames_address, blames_speed)
+
+
+async def test_cancelled_init_removes_the_settings_that_it_applied(harness: SwarmHarness) -> None:
+    is_applying = asyncio.Event()
+
+    async def apply_policy(_message) -> None:
+        is_applying.set()
+        await asyncio.Event().wait()
+
+    async def new_node(state: SavedNodeState) -> SwarmNode:
+        node = await harness.env.new_node(state)
+        node.set_features([Hooks(on_settings=apply_policy)], Components())
+        return node
+
+    task = asyncio.create_task(init(replace(harness.env, new_node=new_node), SwarmInitRequest()))
+    await is_applying.wait()
+
+    task.cancel()
+    await asyncio.wait({task})
+
+    assert (harness.status, harness.removed) == (SwarmStatus(), ["self"])
