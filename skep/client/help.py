@@ -142,7 +142,8 @@ def explain_unknown_word(group: Entry, word: str) -> str:
     if name in ("label", LABELS_TOPIC):
         return f"unknown command `{word}`. Did you mean `skep help labels` or `skep cluster label`?"
     if word in _DOCKER_COMMANDS.get(group.name, "").split():
-        return f"`{name}` is a command of docker, which works with Skep: run `docker {name}`"
+        hint = ", or `docker service update --force` for a service" if name == "restart" else ""
+        return f"`{name}` is a command of docker, which works with Skep: run `docker {name}`{hint}"
     children = list_children(group)
     nearest = difflib.get_close_matches(_DOCKER_ALIASES.get(word, word), children, n=1)
     names = (

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from manager.autoscale.status import list_autoscalers
 from manager.health.core.findings import blame_leader_clock
+from manager.images.core.stranded import find_stranded_images
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import ManagerLink, Voter
 from manager.monitoring.overview.core.observations import Observations
@@ -129,6 +130,10 @@ async def _observe(
     with _record_failure("registry mirrors", failures):
         observed = replace(observed, registry_mirrors=await list_mirrors(env))
     view = env.store.view()
+    if (tracker := env.image_tracker()) is not None:
+        with _record_failure("local images", failures):
+            stranded = find_stranded_images(view, tracker.inventory)
+            observed = replace(observed, stranded_images=stranded)
     if await indexes.try_update(env.store):
         async with indexes.open(env.store) as (view, index):
             observed = replace(observed, slot_counts=index.count_slots(view.services.scan()))

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from manager.images.core.inventory import ImageInventory
 from manager.images.core.needed import SpecImage, build_grant, list_source_ids, list_spec_images
 from manager.images.core.observe import list_reports
+from manager.images.core.stranded import is_only_in_other_scopes
 from manager.state.core.query import View
 from manager.state.objects.image import LocalImage, local_image_id
 from manager.state.queries.local_images import is_reachable
@@ -73,10 +74,8 @@ class ImageNeeds:
 
     def _is_stranded(self, image: LocalImage, service_name: str) -> bool:
         """Return whether an image is in no registry, and on no node in its namespace."""
-        reports = self._inventory.list_in_all_namespaces(image.repository, image.digest)
-        if reports:
-            is_local = all(report.is_local for report in reports)
-            return is_local and not list_reports(self._view, self._inventory, image)
+        if self._inventory.list_in_all_namespaces(image.repository, image.digest):
+            return is_only_in_other_scopes(self._view, self._inventory, image)
         # Its node may be down or gone. Users cannot push a build to Docker Hub's library.
         service = self._view.services.find(name=service_name)
         return (

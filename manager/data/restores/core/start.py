@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup
 from manager.data.operations.core.machine import list_overlapping, start_operation
+from manager.data.restores.core.clients import iter_client_warnings
 from manager.data.restores.core.doubts import iter_doubts
 from manager.data.restores.core.snapshots import StoredSnapshot, render_snapshot
 from manager.data.restores.core.volumes import build_new_claim
@@ -101,6 +102,7 @@ def _describe_volume(
 
 def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Iterator[str]:
     yield from iter_doubts(tx, restore.volumes)
+    yield from iter_client_warnings(tx, restore, group)
     for volume in restore.volumes:
         loader = volume.load and tx.services.get(volume.load.service_id)
         if loader and all(slot.name != loader.spec.Name for slot in group.slots):

@@ -16,6 +16,7 @@ from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.findings import check_node_problems, check_paths
 from manager.identity.core.keyring import check_signing_keys
 from manager.images.core.findings import check_local_images
+from manager.images.core.stranded import check_stranded_images
 from manager.monitoring.alerts.core.outbox import check_deliveries
 from manager.monitoring.overview.core.checks import CURRENT, MISSING, CheckResults
 from manager.monitoring.overview.core.cluster import (
@@ -123,6 +124,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "stacks", partial(check_previews, view, now_ns)
     yield "signed images", partial(check_trust, view, observed.registry_mirrors, now_ns)
     yield "local images", partial(check_local_images, view, now_ns)
+    yield "local images", partial(check_stranded_images, observed.stranded_images)
     yield "volumes", partial(check_stranded_data, view)
     yield "volumes", partial(check_writers, view)
     yield "volumes", partial(check_first_starts, view)

@@ -53,6 +53,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     wireguard: Observed | None = None
     is_traffic_unjudged: bool = False
     traffic_problems: Mapping[str, Sequence[TrafficProblem]] = {}
+    stranded_images: Mapping[str, str] = {}
     registry_mirrors: Sequence[str] = ()
     provider_failures: Mapping[str, str] = {}
     audit_problems: Sequence[str] = ()

@@ -191,6 +191,8 @@ def _describe_data(
             *(["`docker volume rm VOLUME` on its node"] if volumes else []),
         ]
         yield f"The data stays for a later deploy. To discard it, run {' and '.join(commands)}."
+        if volumes and claims:
+            yield "`skep volume rm VOLUME` does both."
     for claim in all_claims or ():  # a failed first deploy leaves these without a service
         if claim.IsUncleaned and claim.Service.startswith(f"{stack}_"):
             yield (

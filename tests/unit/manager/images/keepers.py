@@ -151,7 +151,9 @@ class ImageCluster(Shop):
             if error or keeper.is_slow:
                 return
             platforms = order.Platforms
-        await self._add(node_id, grant.Digest, get_retention_tag(grant.Digest), platforms)
+        namespace = min((i.Namespace for i in keeper.names if i.Digest == grant.Digest), default="")
+        tag = get_retention_tag(grant.Digest)
+        await self._add(node_id, grant.Digest, tag, platforms, Namespace=namespace)
 
     async def _add(self, node_id, image_digest, tag, platforms, **fields):
         image = ReportedImage(

@@ -1,20 +1,24 @@
 """Status, rollbacks and drains tell the truth about an image that is in no registry."""
 
 import pytest
+from msgspec.structs import replace
 
 from manager.access.core.view import ScopedView
 from manager.images.core.findings import check_local_images
+from manager.images.core.stranded import check_stranded_images, find_stranded_images
 from manager.nodes.operations import remove_node
 from manager.orchestrator.drain.operations import drain_node, inspect_drain, plan_drain
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
 from manager.stacks.deploy import StackRefused
 from manager.stacks.rollback import plan_rollback
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict
+from skep.api.types.access import AccessPolicy, AccessScope
 from skep.api.types.drain_plans import DrainCopy
 from skep.api.types.nodes import DrainRequest, DrainState
-from skep.api.types.stacks import StackRollbackRequest
+from skep.api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from tests.unit.manager.images.keepers import AMD64, ARM64
 from tests.unit.manager.images.world import create, on_node, pin, short_name, update, web
 from tests.unit.manager.inventory.world import change_node
@@ -213,3 +217,33 @@ def test_drain_of_the_last_node_ends_and_names_the_last_copy(cluster):
     assert f"image {short_name(1)}" in [hazard.Object for hazard in plan.Hazards]
     assert not DrainState(status.State).is_active
     assert "this node has the last copy" in status.Images[0].Reason
+
+
+@pytest.mark.parametrize(("namespace", "names"), [("alpha", ["web"]), ("", [])])
+def test_image_that_stays_with_the_former_scope_is_an_error(cluster, namespace, names):
+    def give_stack_to(scope):
+        def store(tx):
+            policy = AccessPolicy(Scopes=[AccessScope(Name=scope, Stacks=["shop"])])
+            if old := tx.access_settings.get(ACCESS_SETTINGS_ID):
+                tx.access_settings.update(replace(old, policy=policy))
+            else:
+                tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
+
+        cluster.call(cluster.leader.store.update(store))
+        cluster.wait(2)
+
+    def list_findings(stack):
+        view = ScopedView(cluster.view.state, [stack])
+        findings = check_stranded_images(find_stranded_images(view, cluster.tracker.inventory))
+        return [(finding.Level, finding.Name) for finding in findings]
+
+    give_stack_to("alpha")
+    for node_id in cluster.keepers:
+        cluster.build(node_id, 1, Namespace=namespace)
+    create(cluster, replace(web(), Labels={NAMESPACE_LABEL: "shop"}))
+    assert list_findings("shop") == []
+
+    give_stack_to("beta")
+
+    assert list_findings("shop") == [("error", name) for name in names]
+    assert list_findings("other") == []

@@ -207,4 +207,19 @@ def test_newer_secret_of_a_databases_client_gets_a_warning(world, target, is_war
 
     warnings = world.start_restore("shop_pg", Replace=True, DryRun=True).Warnings
 
-    assert ["older than the secret url" in warning for warning in warnings] == [True] * is_warned
+    expected = [False, True] if is_warned else []  # the first warning names the client itself
+    assert ["older than the secret url" in warning for warning in warnings] == expected
+
+
+@pytest.mark.parametrize(("target", "is_warned"), [("/var/lib/mysql", True), ("/uploads", False)])
+def test_restore_of_a_database_names_its_running_clients(world, target, is_warned) -> None:
+    world.back_up("shop_pg")
+    world.run(app("db", volume("shop_pg", target)), app("web"), app("idle", count=0))
+
+    plan = world.start_restore("shop_pg", Replace=True, DryRun=True)
+
+    warning = (
+        "the restore does not restart the database's clients, which can fail on cached data: "
+        "afterwards, run `docker service update --force shop_web`"
+    )
+    assert [text for text in plan.Warnings if "clients" in text] == [warning] * is_warned

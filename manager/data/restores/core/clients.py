@@ -1,0 +1,39 @@
+"""Warn of the services that keep running while their database goes back to older data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from manager.data.core.groups import DataGroup
+from manager.services.core.backup_admission import is_database_of
+from manager.state.core.transaction import Transaction
+from manager.state.objects.restore import Restore, RestoredVolume
+from manager.state.objects.service import Service
+from manager.state.queries.task_state import counts_as_running
+
+
+def iter_client_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Iterator[str]:
+    """Name the other services of a restored database's stack, since any may be its client."""
+    stacks = {v.owner for v in restore.volumes if v.owner and _replaces_database(v, group)}
+    services = (service for stack in stacks for service in tx.services.by(owner=stack))
+    names = {service.spec.Name for service in services if _may_cache_rows(tx, service)}
+    if clients := sorted(names - {slot.name for slot in group.slots}):
+        target = f"SERVICE` for each client among {', '.join(clients)}"
+        yield (
+            "the restore does not restart the database's clients, which can fail on cached data: "
+            "afterwards, run `docker service update --force "
+            + (target if clients[1:] else f"{clients[0]}`")
+        )
+
+
+def _replaces_database(volume: RestoredVolume, group: DataGroup) -> bool:
+    """Return whether a database gets other data. A member's empty volume gets the same again."""
+    has_data = bool(volume.snapshot or volume.copy or volume.standby)
+    return has_data and any(
+        volume.load or is_database_of(slot, volume.name) for slot in group.slots
+    )
+
+
+def _may_cache_rows(tx: Transaction, service: Service) -> bool:
+    tasks = () if service.job else tx.tasks.by(service=service.id)
+    return any(counts_as_running(task, tx.nodes.get(task.node_id)) for task in tasks)
