@@ -11,6 +11,7 @@ from manager.data.operations.cleanups import describe_kept_copy
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import Driver, OperationRun
 from manager.data.operations.steps import StepFailed
+from manager.data.restores.core.doubts import record_failed_loads
 from manager.data.restores.core.group_recovery import check_clone
 from manager.data.restores.core.group_restore import check_no_members
 from manager.data.restores.core.points import record_points
@@ -121,7 +122,8 @@ class RestoreDriver(Driver):
         return f"{', '.join(operation.volumes)} {verb} {result} {node_name}"
 
     def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
-        """Remove the claims of a restore that has failed before it could replace any data."""
+        """Record failed loads, and remove the new claims of a restore that has replaced no data."""
+        record_failed_loads(tx, get_restore(operation))
         for claim_id in () if operation.is_irreversible else get_restore(operation).new_claim_ids:
             if claim_id in tx.claims:
                 tx.claims.remove(claim_id)

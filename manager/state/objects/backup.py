@@ -54,11 +54,13 @@ class BackupFailure(Struct, frozen=True, kw_only=True):
 
 
 class TrialRecord(Struct, frozen=True, kw_only=True):
-    """The results of a volume's trial restores. A success clears all but the first three fields.
+    """The results of a volume's trial restores. A success clears all but the first four fields.
 
-    proven_ns:        the end of the last successful trial; 0 if there was none.
+    proven_ns:        the end of the last successful trial; 0 if there was none, or if a restore
+                      has since failed to load a dump.
     proven_id:        the snapshot of that trial.
     is_files_only:    that trial has run neither a service nor a query.
+    load_digest:      identifies the load command at the end of that trial.
     failure:          why the snapshot `failed_snapshot_id` does not work.
     has_failed_in_production:  a real restore of that snapshot was rolled back.
     obstacle:         why the later trials have had no verdict; the last one ran on `node_id`.
@@ -68,6 +70,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
     proven_ns: int = 0
     proven_id: str = ""
     is_files_only: bool = False
+    load_digest: str = ""
     failure: BackupFailure | None = None
     failed_snapshot_id: str = ""
     has_failed_in_production: bool = False

@@ -16,6 +16,7 @@ from manager.state.queries.volume_ids import find_backup_record
 from skep.api.behavior_changes.v0_5 import DOUBTFUL_SNAPSHOTS
 from skep.api.errors import Conflict
 from skep.api.types.restores import VolumeRestoreRequest
+from skep.api.types.tasks import TaskState
 from skep.process.times import from_api_time
 
 
@@ -63,3 +64,16 @@ def record_failed_start(tx: Transaction, restore: Restore, cause: str) -> None:
                 obstacle=None,
             )
             tx.volume_backups.update(replace(record, trial=trial))
+
+
+def record_failed_loads(tx: Transaction, restore: Restore) -> None:
+    """Withdraw the proof of each volume whose dump has failed to load, which makes a trial due.
+
+    The trial decides, since the cause may be the node, or a dump other than the last backup.
+    """
+    for volume in restore.volumes:
+        task = tx.tasks.get(volume.load.task_id) if volume.load else None
+        if task is not None and task.status.State is TaskState.FAILED:
+            record = find_backup_record(tx, volume.name, volume.owner)
+            if record and record.trial:
+                tx.volume_backups.update(replace(record, trial=replace(record.trial, proven_ns=0)))

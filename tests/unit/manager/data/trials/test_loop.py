@@ -7,6 +7,8 @@ from manager.state.refs import get_cluster
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types import volume_steps as steps
 from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
+from tests.unit.manager.data.trials.test_driver import FAILED, plan_restore
 
 
 def test_first_backup_is_tried_at_once_and_then_the_last_one_each_week(world):
@@ -68,3 +70,32 @@ def test_trial_that_keeps_finding_no_node_is_reported(world):
         problems.append(world.problems)
 
     assert problems == [[], [], [("warning", "backup-unproven")]]
+
+
+def prove_dump(world):
+    world.run(dump="dump", load="load")
+    world.end_task(TaskState.COMPLETE)
+    world.wait(60)
+    assert [trial.phase for trial in world.trials] == ["completed"]
+
+
+def test_proven_backup_is_tried_again_with_a_new_load_command(world):
+    prove_dump(world)
+
+    world.run(dump="dump", load="broken")
+    world.end_task(TaskState.FAILED)
+    world.wait(60)
+
+    assert (len(world.trials), world.problems) == (2, FAILED)
+
+
+def test_proven_backup_is_tried_again_after_a_restore_could_not_load_a_dump(world):
+    prove_dump(world)
+
+    plan_restore(world)
+    world.end_task(TaskState.FAILED)
+    assert world.record("shop_rows").trial.proven_ns == 0
+    world.end_task(TaskState.FAILED)
+    world.wait(60)
+
+    assert (len(world.trials), world.problems) == (2, FAILED)
