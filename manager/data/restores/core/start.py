@@ -15,6 +15,7 @@ from manager.data.restores.core.volumes import build_new_claim
 from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import check_not_dissolving
+from manager.orchestrator.core.database_passwords import list_managed_passwords, list_password_ids
 from manager.services.core.backup_admission import is_database_of
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
@@ -23,6 +24,7 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.secret_versions import get_current_since_ns, get_original_name
 from skep.api.errors import Conflict
+from skep.api.labels.secret_variables import find_env_files
 from skep.api.types.restores import PlannedVolume, RestorePlan
 from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
@@ -130,5 +132,15 @@ def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) 
     specs = [*(slot.spec for slot in group.slots), *(service.spec for service in clients)]
     containers = (spec.TaskTemplate.ContainerSpec for spec in specs)
     references = (ref for container in containers if container for ref in container.Secrets)
-    secrets = filter(None, (state.secrets.get(ref.SecretID) for ref in references))
+    ids = {ref.SecretID for ref in references}.difference(_iter_managed_password_ids(volume, group))
+    secrets = filter(None, map(state.secrets.get, ids))
     return sorted({get_original_name(s) for s in secrets if get_current_since_ns(s) > time_ns})
+
+
+def _iter_managed_password_ids(volume: RestoredVolume, group: DataGroup) -> Iterator[str]:
+    """Yield the secrets that a recipe sets in the restored server. An env file may hold more."""
+    for slot in group.slots:
+        if is_database_of(slot, volume.name) and list_managed_passwords(slot.spec):
+            template, labels = slot.spec.TaskTemplate, slot.spec.Labels
+            env_ids = {source.id for source in find_env_files(template, labels)}
+            yield from list_password_ids(template, labels) - env_ids

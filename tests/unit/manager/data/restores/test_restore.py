@@ -12,6 +12,7 @@ from skep.api.types.services import GlobalService, ServiceMode
 from skep.api.types.stacks import StackDefaults
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import CheckInstall, FetchSnapshot
+from tests.stateful.specs import with_container
 from tests.unit.manager.access.admission.harness import mount
 from tests.unit.manager.data.restores.world import FETCH_S, find_other
 from tests.unit.manager.orchestrator.claims.world import app, volume
@@ -223,3 +224,16 @@ def test_restore_of_a_database_names_its_running_clients(world, target, is_warne
         "afterwards, run `docker service update --force shop_web`"
     )
     assert [text for text in plan.Warnings if "clients" in text] == [warning] * is_warned
+
+
+def test_password_that_the_recipe_sets_gets_no_warning(world) -> None:
+    world.back_up("shop_pg")
+    for name in ("root", "other"):
+        world.call(create_object(world.env, SECRET, SecretSpec(Name=name, Data=b"new")))
+    rows, labels = volume("shop_pg", "/var/lib/mysql"), {"skep.database": "mariadb"}
+    db = app("db", rows, secrets=("root", "other"), labels=labels)
+    world.run(with_container(db, Env=["MARIADB_ROOT_PASSWORD_FILE=/run/secrets/root"]))
+
+    (warning,) = world.start_restore("shop_pg", Replace=True, DryRun=True).Warnings
+
+    assert "older than the secret other:" in warning
