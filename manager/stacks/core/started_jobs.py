@@ -18,6 +18,9 @@ def map_job_results(tx: Transaction, revision: StackRevision) -> dict[str, bool]
         service.spec.Name: meets_condition(tx, service, Condition.COMPLETE)
         for service in filter(None, services)
         if service.job is not None and count_wanted_tasks(tx, service)
+        # A rollback writes a job's spec, but keeps its earlier run.
+        if service.job.started_ns >= revision.meta.created_ns
+        or service.spec.Name in revision.inherited_names
     }
 
 

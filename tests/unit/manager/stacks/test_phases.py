@@ -258,6 +258,15 @@ class TestJobs:
         assert (shop.roll_back(), shop.images["web"]) == (S.DEPLOYED, V1)
         assert list_runs(shop) == []
 
+    @pytest.mark.slow
+    def test_undone_rollback_does_not_report_a_job_that_it_never_ran(self, shop: Shop) -> None:
+        shop.deploy(app("v2"))
+        for agent in shop.agents.values():
+            agent._crashes = lambda image: image == "v1"
+
+        assert shop.roll_back() is S.ROLLED_BACK
+        assert "shop_migrate" not in shop.revision.Reason
+
     def test_rollback_to_a_phased_revision_restores_its_secret(self, shop: Shop) -> None:
         shop.deploy(app("v2", key=b"2"))
         shop.deploy(app("v3", key=b"3"))
