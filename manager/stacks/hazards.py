@@ -10,6 +10,7 @@ from manager.access.admission.core.references import iter_unreadable_ids
 from manager.services.core.backup_settings import BackupSettings
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.ended_backups import iter_backup_hazards
+from manager.stacks.core.ended_standby_copies import iter_standby_hazards
 from manager.stacks.core.first_starts import iter_first_start_hazards
 from manager.stacks.core.hazards.addresses import Specs, iter_host_hazards, iter_public_hazards
 from manager.stacks.core.hazards.checkout import find_checkout_hazard
@@ -151,3 +152,4 @@ def _add_data_hazards(changeset: Changeset, before: Specs, after: Specs) -> None
         if new is not None and new != old:
             changeset.hazards += iter_mount_hazards(tx, old, new)
             changeset.hazards += iter_database_hazards(tx, old, new)
+    changeset.hazards += iter_standby_hazards(before.values(), after.values())

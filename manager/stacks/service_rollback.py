@@ -14,6 +14,7 @@ from manager.services.revisions import admit_revision, apply_rollback
 from manager.services.update import find_current_service
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.ended_backups import iter_backup_hazards
+from manager.stacks.core.ended_standby_copies import iter_standby_hazards
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
 from manager.stacks.forecast import list_downtime_hazards
 from manager.state.core.transaction import Transaction
@@ -55,6 +56,7 @@ def _simulate_rollback(
     changeset.hazards += list_downtime_hazards(changeset, forecasts, services)
     changeset.hazards += list_data_hazards(tx, [service], placed)
     changeset.hazards += iter_backup_hazards(tx, backups)
+    changeset.hazards += iter_standby_hazards([old.spec], [s.spec for s in services])
     change = StackChange(
         Kind="service",
         Name=name,
