@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from skep.api.databases import is_database_server
 from skep.api.errors import Conflict
 from skep.api.labels.table.databases import MEMBER_PROGRAM
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.promotion import PromotedImage, ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
@@ -128,10 +129,10 @@ class ImageChoice:
         """Pin a service that the release has no image for. The application's code must not lag."""
         own, image = _get_reference(service), self.deployed.get(key)
         if service.Name in self.built and not _is_member(service):
-            raise Conflict(
-                f"the file builds its image, but {reason}: deploy this build there first, with "
-                "`replicas: 0` if necessary"
-            )
+            remedy = "deploy this build there first, with `replicas: 0` if necessary"
+            if SCHEDULE.is_set(service.Labels):
+                remedy += ". A preview has a scheduled job only if its own overlay sets `schedule`"
+            raise Conflict(f"the file builds its image, but {reason}: {remedy}")
         if own.digest:
             return service
         if image is not None and image.IsMember == _is_member(service):

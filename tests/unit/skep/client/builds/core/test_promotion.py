@@ -120,3 +120,17 @@ def test_commit_of_the_source_is_recorded(expected, recorded):
 def test_other_or_unknown_commit_is_refused(commits):
     with pytest.raises(PromotionRefused, match=f"add --commit={''.join(commits)}$"):
         choose(commits, "1234567")
+
+
+def test_refusal_says_how_a_preview_gets_a_scheduled_job():
+    release = RunningRelease(Stack="test", ClusterID="", Images={"web": BUILT})
+    choice = ImageChoice(
+        release=release, deployed={}, built=["shop_web", "shop_cron"], platforms={}
+    )
+    web = ServiceSpec(
+        Name="shop_web", TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="a"))
+    )
+    cron = replace(web, Name="shop_cron", Labels={"skep.schedule": "@daily"})
+
+    with pytest.raises(PromotionRefused, match="only if its own overlay sets `schedule`"):
+        choice.pin_services(StackSpec(Name="shop", Services=[web, cron]))
