@@ -12,6 +12,7 @@ from manager.routing.env import ClusterEnv
 from manager.services.core.spec_diff import diff_revisions
 from manager.services.queries import compute_service_status
 from manager.stacks.core.exited_servers import list_completed_tasks
+from manager.stacks.core.hotfix import list_written_services
 from manager.stacks.core.machine import advance
 from manager.stacks.core.outages import is_down
 from manager.stacks.core.progress import assess_deploy
@@ -95,7 +96,7 @@ def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCoun
         doubts = {s.spec.Name: describe_unproven(view, s) for s in list_services(view, stack)}
         services = [replace(s, Unproven=doubts.get(s.Name, "")) for s in status.Services]
         status = replace(status, Services=services)
-    if revision is not None and revision is revisions[-1]:
+    if revision is not None:
         status = _mark_outages(view, status, revision, now_ns)
     return status if revision is None else replace(status, FailedTasks=revision.failed_tasks)
 
@@ -103,12 +104,17 @@ def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCoun
 def _mark_outages(
     view: View, status: StackStatus, revision: StackRevision, now_ns: int
 ) -> StackStatus:
-    """Set `IsDown` for the revision's services, except those that its deploy still works on."""
+    """Set `IsDown` for the revision's services, except those that a deploy still works on.
+
+    An earlier revision counts too, since a queued deploy may start while its client still waits.
+    """
     is_settled = revision.state in (DeployState.DEPLOYED, DeployState.PAUSED)
     if not is_settled or not revision.defaults.includes(UNCHANGED_OUTAGES):
         return status
     names = {s.Name for s in status.Services if s.State in (None, ServiceState.READY)}
     names &= revision.snapshot.services.keys()
+    if (latest := find_latest(view, status.Name)) and latest.number != revision.number:
+        names.difference_update(() if latest.state.is_final else list_written_services(latest))
     down = {
         service.spec.Name
         for service in list_services(view, status.Name)

@@ -431,7 +431,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
 
     For a job, DesiredTasks equals RunningTasks, so that an idle job does not look like an outage.
     Unproven says why a deployed service may be unreachable; it is empty when listing stacks.
-    IsDown marks a service without a healthy task once the newest deploy has succeeded or paused.
+    IsDown marks a service without a healthy task once the deploy has succeeded or paused.
     It is omitted when listing stacks, and below the defaults 0.5.0.
     """
 

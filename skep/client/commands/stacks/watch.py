@@ -12,6 +12,7 @@ from skep.api.behavior_changes.v0_4 import DEPLOY_LOG
 from skep.api.errors import NotFound
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.stacks import (
+    ROLLBACK_SUMMARY,
     DeployState,
     ServiceState,
     StackHistoryEntry,
@@ -133,9 +134,10 @@ class _DeployWatch:
         summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
         down = ", ".join(service.Name for service in status.Services if service.IsDown)
-        if exit_code is ExitCode.OK and down:
+        # A rollback that has worked must not fail, since its retry would go further back.
+        if exit_code is ExitCode.OK and down and not revision.Summary.startswith(ROLLBACK_SUMMARY):
             outage = f"No task of {down} is healthy: `skep status` shows the cause."
-            self.result = [*summary, f"{outage} This revision stays in place.", *hints]
+            self.result = [*summary, f"{outage} This revision is not rolled back.", *hints]
             hints = [f"Waiting for a healthy task of {down}."]
             exit_code = None if self._may_recover() else ExitCode.FAILED
         elif exit_code is not None:
@@ -159,6 +161,11 @@ class _DeployWatch:
             f"Warning: service {service.Name} runs, but may be unreachable: {service.Unproven}"
             for service in status.Services
             if service.Unproven
+        ]
+        self.warnings += [
+            f"Warning: no task of {service.Name} is healthy: `skep status` shows the cause"
+            for service in status.Services
+            if service.IsDown
         ]
         errors = [revision.Reason, *revision.Errors]
         is_pull_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
