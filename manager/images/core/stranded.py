@@ -14,6 +14,7 @@ from manager.state.objects.image import LocalImage, local_image_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.scopes import get_image_namespace
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.tasks import TaskState
 
@@ -61,8 +62,10 @@ def _find_unrecorded_image(view: View, service: Service) -> LocalImage | None:
 
 
 def _runs_image(view: View, service: Service) -> bool:
-    image = get_image(service.spec.TaskTemplate)
+    """Return whether a task runs the image, or has completed a scheduled run with it."""
+    image, is_scheduled = get_image(service.spec.TaskTemplate), SCHEDULE.is_set(service.spec.Labels)
+    states = (TaskState.RUNNING, TaskState.COMPLETE) if is_scheduled else (TaskState.RUNNING,)
     return any(
-        task.status.State is TaskState.RUNNING and get_image(task.spec) == image
+        task.status.State in states and get_image(task.spec) == image
         for task in view.tasks.by(service=service.id)
     )

@@ -18,7 +18,9 @@ from skep.api.errors import Conflict
 from skep.api.types.access import AccessPolicy, AccessScope
 from skep.api.types.drain_plans import DrainCopy
 from skep.api.types.nodes import DrainRequest, DrainState
+from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
+from skep.api.types.tasks import TaskState
 from tests.unit.manager.images.keepers import AMD64, ARM64
 from tests.unit.manager.images.world import create, on_node, pin, short_name, update, web
 from tests.unit.manager.inventory.world import change_node
@@ -219,8 +221,11 @@ def test_drain_of_the_last_node_ends_and_names_the_last_copy(cluster):
     assert "this node has the last copy" in status.Images[0].Reason
 
 
-@pytest.mark.parametrize(("namespace", "names"), [("alpha", ["web"]), ("", [])])
-def test_image_that_stays_with_the_former_scope_is_an_error(cluster, namespace, names):
+@pytest.mark.parametrize(
+    ("namespace", "is_job", "names"),
+    [("alpha", False, ["web"]), ("alpha", True, ["web"]), ("", False, [])],
+)
+def test_image_that_stays_with_the_former_scope_is_an_error(cluster, namespace, is_job, names):
     def give_stack_to(scope):
         def store(tx):
             policy = AccessPolicy(Scopes=[AccessScope(Name=scope, Stacks=["shop"])])
@@ -240,7 +245,15 @@ def test_image_that_stays_with_the_former_scope_is_an_error(cluster, namespace, 
     give_stack_to("alpha")
     for node_id in cluster.keepers:
         cluster.build(node_id, 1, Namespace=namespace)
-    create(cluster, replace(web(), Labels={NAMESPACE_LABEL: "shop"}))
+    spec = replace(web(), Labels={NAMESPACE_LABEL: "shop"})
+    if is_job:
+        mode = ServiceMode(ReplicatedJob=ReplicatedJob(MaxConcurrent=1, TotalCompletions=1))
+        spec = replace(spec, Mode=mode, Labels=spec.Labels | {"skep.schedule": "* * * * *"})
+    create(cluster, spec)
+    if is_job:
+        cluster.wait(65)
+        (task,) = cluster.view.tasks
+        cluster.agents[task.node_id]._enter(task.id, TaskState.COMPLETE)
     assert list_findings("shop") == []
 
     give_stack_to("beta")
