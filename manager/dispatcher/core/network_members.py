@@ -183,8 +183,12 @@ def _build_dns_only_service(
         return None
     # The short name must not take traffic from a namesake, in this stack or on a shared network.
     stack = get_owner(service)
-    is_free = get_owner(network) == stack and not view.services.count(name=name)
-    names = (name, alias) if is_free and (alias := get_short_name(name, stack)) else (name,)
+    alias = get_short_name(name, stack) if get_owner(network) == stack else ""
+    is_free = alias and not any(
+        other.spec.Name == name or alias in _iter_aliases(view, other, network)
+        for other in view.services.by(owner=stack)
+    )
+    names = (name, alias) if is_free else (name,)
     return OverlayService(id=endpoint_id, names=names, targets={task.id: 1 for task in tasks})
 
 

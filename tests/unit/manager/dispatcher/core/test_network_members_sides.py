@@ -25,3 +25,18 @@ def test_side_has_a_short_name_unless_that_could_mean_another_service():
     )
     assert build_overlay_service(view, external, canary, tasks).names == ("shop_web-canary",)
     assert build_overlay_service(view, own, stable, tasks).names == ("shop_web-stable",)
+
+
+def test_side_takes_no_traffic_from_another_services_alias():
+    other = service("other", networks=("net",))
+    networks = [replace(n, Aliases=["web-canary"]) for n in other.TaskTemplate.Networks]
+    other = replace(other, TaskTemplate=replace(other.TaskTemplate, Networks=networks))
+    with closing(Shop()) as shop:
+        for image in ("v1", "v2"):
+            shop.deploy(stack(service("web", image, labels=CANARY, networks=("net",)), other))
+        view, web_id = shop.view, shop.get("web").id
+    network, tasks = view.networks.find(name="shop_net"), view.tasks.by(service=web_id)
+
+    side = build_overlay_service(view, network, side_ids(web_id)[0], tasks)
+
+    assert side.names == ("shop_web-canary",)
