@@ -126,7 +126,13 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
-    VolumeBackup: {"last_full": 5, "trial": 5, "former_scope_id": 5, "is_discarded": 5},
+    VolumeBackup: {
+        "last_full": 5,
+        "trial": 5,
+        "former_scope_id": 5,
+        "is_discarded": 5,
+        "starts_at_once": 5,
+    },
     VolumeOperation: {
         "forgotten_ids": 5,
         "former_scope_id": 5,

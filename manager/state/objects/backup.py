@@ -60,7 +60,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
                       has since failed to load a dump.
     proven_id:        the snapshot of that trial.
     is_files_only:    that trial has run neither a service nor a query.
-    load_digest:      identifies the load command at the end of that trial.
+    inputs_digest:    identifies the load command and the database's image in that trial.
     failure:          why the snapshot `failed_snapshot_id` does not work.
     has_failed_in_production:  a real restore of that snapshot was rolled back.
     obstacle:         why the later trials have had no verdict; the last one ran on `node_id`.
@@ -70,7 +70,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
     proven_ns: int = 0
     proven_id: str = ""
     is_files_only: bool = False
-    load_digest: str = ""
+    inputs_digest: str = ""
     failure: BackupFailure | None = None
     failed_snapshot_id: str = ""
     has_failed_in_production: bool = False
@@ -84,6 +84,7 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
 
     schedule, zone:  the cron expression and its time zone; "" if there is no schedule.
     scheduled_ns:    since when the volume has this schedule.
+    starts_at_once:  the schedule's first backup is due at `scheduled_ns`.
     failure:         None once a backup has succeeded.
     last_full:       the last backup before they shrank to a fraction, until a user accepts that.
     former_scope_id: the scope that keeps these backups, after `owner` has left it.
@@ -101,6 +102,7 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     last_full: GoodBackup | None = None
     trial: TrialRecord | None = None
     is_discarded: bool = False
+    starts_at_once: bool = False
 
 
 class Upkeep(Struct, frozen=True, kw_only=True):

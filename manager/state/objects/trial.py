@@ -41,8 +41,10 @@ class Trial(Struct, frozen=True, kw_only=True):
 
     memory_bytes:  the most memory that the node can spare for a task; 0 until it was asked.
     outcome:       stays `INTERRUPTED` unless the driver reaches a verdict.
+    inputs_digests:  by volume, identifies the load command and the database's image at the start.
     """
 
     replicas: list[TrialReplica] = field(default_factory=list)
     memory_bytes: int = 0
     outcome: TrialOutcome = TrialOutcome.INTERRUPTED
+    inputs_digests: dict[str, str] = field(default_factory=dict)

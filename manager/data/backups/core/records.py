@@ -16,7 +16,12 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import CLUSTER_STATE, GoodBackup, VolumeBackup, backup_record_id
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.secret_versions import find_secret
-from manager.state.queries.volume_ids import VolumeID, find_backup_record, list_volume_copies
+from manager.state.queries.volume_ids import (
+    VolumeID,
+    find_backup_record,
+    find_volume_owner,
+    list_volume_copies,
+)
 
 
 def record_success(
@@ -29,7 +34,7 @@ def record_success(
         record = replace(record, trial=None, is_discarded=False)  # earlier trials prove nothing
     if volume != CLUSTER_STATE and tx.schema >= FIELDS[VolumeBackup]["last_full"]:
         record = replace(record, last_full=None if accepts_size else find_last_full(record, backup))
-    _store(tx, record := replace(record, last_good=backup, failure=None))
+    _store(tx, record := replace(record, last_good=backup, failure=None, starts_at_once=False))
     return record
 
 
@@ -92,6 +97,7 @@ def _apply_settings(
         record = _get_record(state, settings.volume, settings.owner)
         if (record.schedule, record.zone) == (schedule.cron, schedule.zone):
             return record
+        record = replace(record, starts_at_once=_has_lost_last_backup(state, record))
         return replace(record, schedule=schedule.cron, zone=schedule.zone, scheduled_ns=now_ns)
     if old is None:
         return None
@@ -103,6 +109,16 @@ def _apply_settings(
     last = record.last_good
     return (
         replace(record, failure=None) if last and find_secret(state, {}, last.repository) else None
+    )
+
+
+def _has_lost_last_backup(state: State, record: VolumeBackup) -> bool:
+    """Return whether a volume exists, and its newest backup has stayed with a former scope."""
+    own_ns = record.last_good.time_ns if record.last_good else 0
+    return find_volume_owner(state, record.volume, record.owner) is not None and any(
+        other.last_good and other.last_good.time_ns > own_ns
+        for other in state.volume_backups.by(volume=record.volume)
+        if other.former_scope_id and other.owner == record.owner and not other.is_discarded
     )
 
 

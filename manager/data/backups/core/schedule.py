@@ -21,6 +21,8 @@ def compute_backup_due_ns(record: VolumeBackup) -> int:
     """
     if not record.schedule:
         return 0
+    if record.starts_at_once:
+        return record.scheduled_ns
     since_ns = max(record.scheduled_ns, record.last_good.time_ns if record.last_good else 0)
     return _get_schedule(record).next_ns(since_ns)
 

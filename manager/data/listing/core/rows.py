@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 
 from manager.data.listing.core.users import ServicesByVolume, index_users
 from manager.data.status.core.problems import list_backup_problems
+from manager.data.status.core.proof_inputs import find_proven_ns
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
 from manager.inventory.core.mounts import list_task_mounts
@@ -144,6 +145,7 @@ def _render_row(
     record = find_backup_record(view, backup_name, group.owner)
     backup = find_valid_backup(view, record)
     trial = record.trial if record and backup else None
+    proven_ns = find_proven_ns(view, record) if record and backup else 0
     problems = list_backup_problems(view, record, now_ns) if record else []
     sizes = [size for size in group.places.values() if size is not None]
     return ListedVolume(
@@ -160,7 +162,7 @@ def _render_row(
         Copies=sorted(group.copies, key=lambda copy: (to_natural_key(copy.Node), copy.Name)),
         LastBackup=to_api_time(backup.time_ns) if backup else "",
         BackupProblem=problems[0].Reason if problems else "",
-        LastProven=to_api_time(trial.proven_ns) if trial and trial.proven_ns else "",
+        LastProven=to_api_time(proven_ns) if proven_ns else "",
         IsUncleaned=group.claim is not None and group.claim.is_uncleaned,
         IsFilesOnly=bool(trial and trial.is_files_only),
     )

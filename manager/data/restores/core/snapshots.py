@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
+from manager.data.status.core.proof_inputs import find_proven_ns
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.access import NO_SCOPE
 from manager.state.queries.data_owners import (
@@ -179,12 +180,13 @@ def render_snapshot(stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
 def describe_snapshot(state: State, stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
     """Return a snapshot for a listing, which also has its scope and the result of its trial."""
     scope_id = find_snapshot_scope(state, stored.snapshot)
-    trials = [r.trial for r in state.volume_backups.by(volume=stored.snapshot.Volume) if r.trial]
-    has_failed = any(trial.failed_snapshot_id == stored.id for trial in trials)
+    records = state.volume_backups.by(volume=stored.snapshot.Volume)
+    has_failed = any(r.trial.failed_snapshot_id == stored.id for r in records if r.trial)
+    tried = (r for r in records if r.trial and r.trial.proven_id == stored.id)
     return replace(
         render_snapshot(stored, now_ns),
         Scope="" if scope_id == NO_SCOPE else scope_id,
-        IsProven=not has_failed and any(trial.proven_id == stored.id for trial in trials),
+        IsProven=not has_failed and any(find_proven_ns(state, record) for record in tried),
         HasFailed=has_failed,
     )
 

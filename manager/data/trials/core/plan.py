@@ -12,6 +12,7 @@ from manager.data.core.locations import DataLocation
 from manager.data.repositories.core.access import load_repository
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.volumes import define_volume
+from manager.data.status.core.proof_inputs import compute_inputs_digest
 from manager.data.trials.core.task import describe_replica, needs_surroundings
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.mounts import DataKind
@@ -48,12 +49,13 @@ def build_trial(state: State, location: DataLocation, operation_id: str) -> Volu
         for stored in _list_set(state, record, record.last_good)
     ]
     replicas = _plan_replicas(state, volumes, group.slots)
+    digests = {v.name: compute_inputs_digest(state, v.name, v.owner) for v in volumes}
     trial = VolumeOperation(
         id=operation_id,
         kind=VolumeOperationKind.TRIAL,
         owner=record.owner,
         restore=Restore(volumes=volumes),
-        trial=Trial(replicas=replicas),
+        trial=Trial(replicas=replicas, inputs_digests=digests),
     )
     avoided_id = record.trial.node_id if record.trial and record.trial.obstacle else ""
     return replace(trial, target_node_id=_choose_node(state, trial, location.node_id, avoided_id))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
 from typing import Final
 
 from msgspec.structs import replace
 
 from manager.data.backups.core.schedule import count_failure
-from manager.services.core.backup_settings import BackupSettings, find_backup_settings
+from manager.data.status.core.proof_inputs import find_proven_ns
+from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_settings import BackupSettings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import TrialRecord, VolumeBackup
 from manager.state.objects.trial import TrialOutcome
@@ -20,18 +21,15 @@ from skep.process.times import MINUTE_NS
 _RETRY_DELAYS_NS: Final = [10 * MINUTE_NS * 4**n for n in range(6)]
 
 
-def compute_next_trial_ns(record: VolumeBackup, settings: BackupSettings) -> int:
+def compute_next_trial_ns(state: State, record: VolumeBackup, settings: BackupSettings) -> int:
     """Return when to start a volume's next trial; 0 for never."""
     schedule = settings.trial_schedule
     if schedule is None or record.last_good is None or record.is_discarded:
         return 0
     trial = record.trial or TrialRecord()
     if (last := trial.obstacle or trial.failure) is None:
-        # A stack that only shares the volume has no say, or the trials would never end.
-        is_foreign = settings.owner != record.owner
-        is_current = is_foreign or trial.load_digest == _compute_load_digest(settings)
-        is_proven = trial.proven_ns and is_current
-        return schedule.next_ns(trial.proven_ns) if is_proven else record.meta.created_ns
+        proven_ns = find_proven_ns(state, record)
+        return schedule.next_ns(proven_ns) if proven_ns else record.meta.created_ns
     scheduled_ns = schedule.next_ns(last.time_ns)
     retry_ns = last.time_ns + _RETRY_DELAYS_NS[: last.count][-1]
     return scheduled_ns if last.is_cancelled else min(retry_ns, scheduled_ns or retry_ns)
@@ -40,14 +38,16 @@ def compute_next_trial_ns(record: VolumeBackup, settings: BackupSettings) -> int
 def record_trial(tx: Transaction, operation: VolumeOperation) -> None:
     """Store the result of a trial that has ended, for each of its volumes."""
     assert operation.restore is not None
+    assert operation.trial is not None
     for volume in operation.restore.volumes:
         record = find_backup_record(tx, volume.name, operation.owner)
         last, snapshot = record and record.last_good, volume.snapshot
         if record and last and snapshot and last.repository == volume.repository:
             trial = _with_result(record.trial or TrialRecord(), operation, snapshot.ID, tx.now_ns)
             if not (trial.failure or trial.obstacle):
-                settings = find_backup_settings(tx, record.volume, record.owner)
-                trial = replace(trial, load_digest=_compute_load_digest(settings))
+                trial = replace(
+                    trial, inputs_digest=operation.trial.inputs_digests.get(volume.name, "")
+                )
             tx.volume_backups.update(replace(record, trial=trial))
 
 
@@ -56,10 +56,6 @@ def record_obstacle(tx: Transaction, record: VolumeBackup, message: str) -> None
     old = record.trial or TrialRecord()
     new = replace(old, obstacle=count_failure(old.obstacle, message, tx.now_ns))
     tx.volume_backups.update(replace(record, trial=new))
-
-
-def _compute_load_digest(settings: BackupSettings) -> str:
-    return settings.load and sha256(settings.load.encode()).hexdigest()
 
 
 def _with_result(

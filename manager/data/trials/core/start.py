@@ -42,7 +42,7 @@ def _list_due(state: State, volumes: Iterable[BackupSettings], now_ns: int) -> l
         (time_ns, settings)
         for settings in volumes
         if (record := find_backup_record(state, *settings.volume_id))
-        if 0 < (time_ns := compute_next_trial_ns(record, settings)) <= now_ns
+        if 0 < (time_ns := compute_next_trial_ns(state, record, settings)) <= now_ns
     ]
     return [settings for _, settings in sorted(due, key=lambda pair: pair[0])]
 

@@ -269,3 +269,15 @@ def test_volume_that_returns_during_a_deletion_keeps_its_schedule(shop):
     shop.skip_days(1)
 
     assert len({*shop.list_ids()} - {shop.first}) == 1
+
+
+def test_scheduled_volume_gets_one_backup_at_once_after_each_change_of_scope(shop):
+    shop.deploy(stack(app("db", volume("rows", keep="last=9", schedule="0 3 29 2 *"))))
+    counts = []
+
+    for scopes in ({"shop": "cart", "news": "shop"}, {"shop": "cart shop", "news": "blog"}):
+        shop.set_scopes(**scopes)
+        shop.wait(90)
+        counts.append((len(shop.list_ids("shop")), len(shop.list_ids("news"))))
+
+    assert counts == [(1, 1), (2, 1)]

@@ -3,6 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from manager.data.restores.snapshots import list_snapshots
+from manager.data.status.core.proof_inputs import find_proven_ns
 from manager.state.refs import get_cluster
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types import volume_steps as steps
@@ -99,3 +101,29 @@ def test_proven_backup_is_tried_again_after_a_restore_could_not_load_a_dump(worl
     world.wait(60)
 
     assert (len(world.trials), world.problems) == (2, FAILED)
+
+
+@pytest.mark.parametrize(("image", "count"), [("mariadb", 2), ("app", 1)])
+def test_only_a_databases_new_image_ends_the_proof(world, image, count):
+    world.run(image=f"{image}:1")
+    world.wait(60)
+
+    world.run(image=f"{image}:1.1")
+    world.wait(120)
+
+    assert [trial.phase for trial in world.trials] == ["completed"] * count
+
+
+def test_trial_does_not_prove_a_load_command_that_came_after_its_start(world):
+    world.run(dump="dump", load="load", trial="off")
+    world.start_trial()
+    world.wait_for_task()
+
+    world.run(dump="dump", load="broken", trial="off")
+    world.end_task(TaskState.COMPLETE)
+    world.wait(60)
+
+    assert [trial.phase for trial in world.trials] == ["completed"]
+    assert find_proven_ns(world.view, world.record("shop_rows")) == 0
+    listing = world.call(list_snapshots(world.env, world.leader.tunnels.open, "", ""))
+    assert {snapshot.IsProven for snapshot in listing.Snapshots} == {False}
