@@ -106,6 +106,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
         executor=machine.engine,
         probes=SimulatedProbes(machine.engine),
         replication=ReplicationEnv(partial(machine.groups.run_probe, machine), context.clock),
+        run_script=partial(machine.groups.set_password, machine),
         files=machine.task_files,
         credential_files=machine.credential_files,
         sockets=FakeTaskSockets(),

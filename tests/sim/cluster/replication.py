@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from agent.replication.core.answers import NoAnswer, ProbeAnswer
 from skep.api.labels.table.replication import MemberProbe
+from skep.api.recipes.recipe import TRY_AGAIN
 
 if TYPE_CHECKING:
     from tests.sim.cluster.engine import Container
@@ -62,6 +63,7 @@ class SimulatedGroup:
     silent_slots: set[int] = field(default_factory=set)
     failovers: int = 0
     switchovers: int = 0
+    password: str = ""
     _primary: Container | None = None
     _confirmed_s: float = float("-inf")
 
@@ -136,3 +138,13 @@ class SimulatedGroups(dict[str, SimulatedGroup]):
             raise NoAnswer("the container is gone")
         self[container.service].machines[container] = machine
         return self[container.service].answer(container, probe)
+
+    async def set_password(self, machine: Machine, name: str, _script: str) -> int:
+        """Act as PostgreSQL's recipe: a primary sets its password, and a standby only checks it."""
+        member = machine.engine.containers.get(name)
+        if member is None or member.service not in self:
+            return 0
+        group, password = self[member.service], member.variables.get("POSTGRES_PASSWORD", "")
+        if member is group.last_primary:
+            group.password = password
+        return 0 if group.password == password else TRY_AGAIN

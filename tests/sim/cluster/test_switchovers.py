@@ -363,3 +363,22 @@ async def test_single_server_runs_until_all_members_can_start(cluster):
 
     await cluster.update_node(cluster["w3"], Availability="active")
     await db.wait_for_image(OLD)
+
+
+@pytest.mark.slow
+@on_workers
+async def test_rollback_restores_the_password_after_the_first_standby(cluster):
+    old, new = (build(image, POSTGRES_PASSWORD=image, PGDATA="/data") for image in (OLD, NEW))
+    for spec in (old, new):
+        spec["Labels"]["skep.database"] = "postgres"
+    db = await install(cluster, old)
+    await db.update(new)
+    await db.wait_for_image(NEW)
+    assert (db.group.password, db.stops) == (NEW, [2, 3, 1])
+
+    await db.roll_back()
+    await db.wait(lambda: db.group.password == OLD)
+    assert db.list_images()[3] == NEW
+    await db.wait_for_image(OLD)
+
+    assert (db.stops[3:], db.group.switchovers, db.group.failovers) == ([1, 2, 3], 2, 0)

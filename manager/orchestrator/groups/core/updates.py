@@ -1,7 +1,8 @@
 """Choose the members that an update or a rollback replaces next.
 
 Members that are not ready go first, and the primary goes last. Each new member must be ready, and
-have passed `--update-monitor` and `--update-delay`, before the next one is replaced.
+have passed `--update-monitor` and `--update-delay`, before the next one is replaced. Only a primary
+sets a password, so a password's rollback takes the primary as soon as one standby is back.
 
 An update is a *repair* if the group's outage began before it, and has outlasted any failover. A
 repair replaces all standbys together, since a member may need the others to become healthy. An
@@ -14,6 +15,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.database_passwords import lacks_password
 from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft
@@ -30,9 +32,11 @@ from manager.orchestrator.groups.core.rule import (
     hold_for_member,
     hold_until_settled,
 )
+from manager.orchestrator.groups.core.switchovers import choose_candidate
 from manager.state.objects.task import Task
 from manager.state.queries.replication import GroupMember, is_group_task, is_replication_group
 from manager.state.queries.task_state import is_refused_by_scheduler
+from skep.api.types.services import UpdateState
 
 
 def update_members(
@@ -116,7 +120,8 @@ def _replace_next(
     if any(try_reload(draft, outdated[member.slot], draft.service) for member in due):
         return
     has_handover = bool(list_handovers(draft, draft.tasks))
-    for member in [member for member in due if not member.is_primary] or due:
+    is_primary_next = all(map(is_ready, due)) and _would_restore_password(group)
+    for member in [member for member in due if member.is_primary == is_primary_next] or due:
         hold = find_hold(group, member)
         if hold is not None and hold.candidate is None:
             record_hold(draft, member, hold)
@@ -124,6 +129,14 @@ def _replace_next(
         elif not (has_handover and is_ready(member)):
             _replace(draft, member, outdated[member.slot])
             return
+
+
+def _would_restore_password(group: Group) -> bool:
+    """Return whether a switchover would set the password that a rollback gives the clients."""
+    status, candidate = group.service.update_status, choose_candidate(group)
+    if status is None or status.State != UpdateState.ROLLBACK_STARTED or candidate is None:
+        return False
+    return lacks_password(candidate.task) and not _is_outdated(group, candidate)
 
 
 def _replace(draft: ServiceDraft, member: GroupMember, tasks: list[Task]) -> None:
