@@ -25,6 +25,7 @@ from skep.api.types.registry import AuthConfig
 BUILD_PATH: Final = "/skep/build"
 MAIN_CONTEXT: Final = "context"
 UNKNOWN_SOURCE: Final = "unknown"  # in `skep.built-from`; it matches no source
+PROMOTED_PREFIX: Final = "promoted-"  # before a source that has another stack's key
 HEARTBEAT_INTERVAL_S: Final = 10.0
 LENGTH_BYTES: Final = 4
 MAX_MESSAGE_BYTES: Final = 64 << 20

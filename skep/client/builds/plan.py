@@ -17,6 +17,7 @@ from skep.api.references import Reference, parse_normalized
 from skep.api.types.nodes import Platform
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import (
+    PROMOTED_PREFIX,
     UNKNOWN_SOURCE,
     BuildConsumer,
     BuildPlanRequest,
@@ -271,6 +272,8 @@ def explain_build(source: BuildSource, deployed: DeployedBuild | None) -> str:
     """Return why a service needs a build; "" if it can keep the deployed image."""
     if deployed is None:
         return "it has not been built yet"
+    if deployed.Label.startswith(PROMOTED_PREFIX):
+        return "its source cannot be compared with a promoted image"
     if deployed.HasOtherKey:
         return "its source cannot be compared after a rotation of the root CA"
     if not deployed.IsCurrent:

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 from skep.api.databases import is_database_server
 from skep.api.errors import Conflict
 from skep.api.labels.table.databases import MEMBER_PROGRAM
-from skep.api.labels.table.services import SCHEDULE
+from skep.api.labels.table.services import BUILT_FROM, SCHEDULE
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.promotion import PromotedImage, ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
+from skep.api.types.stack_builds import PROMOTED_PREFIX, UNKNOWN_SOURCE
 from skep.api.types.stacks import DIRTY_SUFFIX, IMAGE_LABEL, StackSpec
 from skep.api.types.tasks import Placement
 
@@ -123,7 +124,7 @@ class ImageChoice:
             service = replace(service, Labels={**service.Labels, IMAGE_LABEL: chosen.familiar})
         if image.IsLocal or chosen.name != other.name:
             self.copies.append(PromotedImage(Service=key, Image=chosen.familiar))
-        return _with_image(service, replace(image, Image=chosen.familiar))
+        return _with_image(service, replace(_mark_promoted(image), Image=chosen.familiar))
 
     def _keep(self, key: str, service: ServiceSpec, reason: str) -> ServiceSpec:
         """Pin a service that the release has no image for. The application's code must not lag."""
@@ -181,6 +182,13 @@ def _is_database(service: ServiceSpec) -> bool:
 def _is_member(service: ServiceSpec) -> bool:
     assert service.TaskTemplate.ContainerSpec is not None
     return MEMBER_PROGRAM in service.TaskTemplate.ContainerSpec.Command
+
+
+def _mark_promoted(image: ReleasedImage) -> ReleasedImage:
+    label = BUILT_FROM.read(image.Labels)
+    if not label or label.startswith((PROMOTED_PREFIX, UNKNOWN_SOURCE)):
+        return image
+    return replace(image, Labels={**image.Labels, BUILT_FROM.name: PROMOTED_PREFIX + label})
 
 
 def _with_image(service: ServiceSpec, image: ReleasedImage) -> ServiceSpec:

@@ -8,6 +8,7 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.nodes import Platform
 from skep.api.types.promotion import ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
+from skep.api.types.stack_builds import DeployedBuild
 from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import TaskSpec
 from skep.client.builds.core.promotion import (
@@ -16,6 +17,7 @@ from skep.client.builds.core.promotion import (
     choose_commit,
     pin_member_base,
 )
+from skep.client.builds.plan import explain_build
 
 NEW, OLD = f"@sha256:{'a' * 64}", f"@sha256:{'b' * 64}"
 PULLED = ReleasedImage(Image=f"postgres:17{NEW}", Platforms=[Platform("amd64", "linux")])
@@ -134,3 +136,16 @@ def test_refusal_says_how_a_preview_gets_a_scheduled_job():
 
     with pytest.raises(PromotionRefused, match="only if its own overlay sets `schedule`"):
         choice.pin_services(StackSpec(Name="shop", Services=[web, cron]))
+
+
+def test_promoted_image_is_not_said_to_have_a_changed_source():
+    release = RunningRelease(Stack="test", ClusterID="", Images={"db": BUILT})
+    choice = ImageChoice(release=release, deployed={}, built=["shop_db"], platforms={})
+    spec = ServiceSpec(
+        Name="shop_db", TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="db"))
+    )
+
+    (db,) = choice.pin_services(StackSpec(Name="shop", Services=[spec]))
+
+    deployed = DeployedBuild(Digest="", Label=db.Labels["skep.built-from"], Platforms=[])
+    assert explain_build(None, deployed) == "its source cannot be compared with a promoted image"
