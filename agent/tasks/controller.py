@@ -106,6 +106,7 @@ class TaskController:
     def __init__(
         self, env: ControllerEnv, task: AssignedTask, readiness: ReadinessMonitor | None = None
     ) -> None:
+        self.was_stopped_with_node = False
         self._env = env
         self._readiness = readiness
         self._task = task
@@ -299,6 +300,7 @@ class TaskController:
             raise NonZeroExit(
                 exit_status, ": ".join(filter(None, (exit_status.error, NODE_RESTARTED)))
             )
+        self.was_stopped_with_node = bool(exit_status.error) and not self._runs_once
 
     async def shut_down(self) -> int | None:
         """Stop the container, remove its files, and return its exit code.

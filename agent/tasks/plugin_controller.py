@@ -54,6 +54,7 @@ class PluginController:
     """Implements `RuntimeController`."""
 
     container_id = None
+    was_stopped_with_node = False
 
     def __init__(self, tasks: PluginTasks, task: AssignedTask) -> None:
         assert task.Spec.PluginSpec is not None

@@ -31,6 +31,7 @@ from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.readiness import ReadinessReport
 from skep.api.types.tasks import (
+    STOPPED_WITH_NODE,
     UNHEALTHY,
     ContainerStatus,
     PortStatus,
@@ -54,6 +55,8 @@ StatusCallback = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
 
 class RuntimeController(Protocol):
     """Runs a task as a container or as a plugin. Every method is idempotent."""
+
+    was_stopped_with_node: bool
 
     @property
     def container_id(self) -> str | None:
@@ -202,7 +205,8 @@ class TaskRunner:
         await (wait_first(*waits) if len(waits) > 1 else waits[0])
 
     async def _advance(self, step: TaskStep, exit_code: int | None) -> None:
-        status = replace(self.status, State=step.state, Message=step.message)
+        message = STOPPED_WITH_NODE if self._controller.was_stopped_with_node else step.message
+        status = replace(self.status, State=step.state, Message=message)
         # The problem is stored with the status, so that no report has the task running without it.
         if (setter := self.password_setter) and status.Err != UNHEALTHY:
             status = replace(status, Err=setter.problem if step.state is TaskState.RUNNING else "")

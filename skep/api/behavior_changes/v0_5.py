@@ -128,6 +128,11 @@ EQUAL_REVISIONS: Final = _corrected(
     "changes nothing, and exits with 0",
     "returns to the last revision that differs, or fails if there is none",
 )
+TASKS_STOPPED_WITH_NODE: Final = _corrected(
+    "a server's task that exits with 0 because its node shuts down",
+    "has the message `finished`",
+    "has the message `finished: stopped with its node`, and `skep status` names the restart",
+)
 UNKNOWN_STATUS: Final = _corrected(
     "`skep status`, while a node has no recent report, a check cannot run, or a new leader has not "
     "judged the requests yet",

@@ -37,6 +37,7 @@ class TaskReason(StrEnum):
     PASSWORD_REFUSED = auto()
     OUT_OF_MEMORY = auto()
     NODE_RESTARTED = auto()
+    STOPPED_WITH_NODE = auto()
     CONSTRAINTS_NOT_MET = auto()
 
 
@@ -67,7 +68,10 @@ parse_task_error: Final = create_parser(
     }
 )
 _parse_message: Final = create_parser(
-    {TaskReason.LEASE_EXPIRING: r"\Aa leased secret expires soon\Z"}
+    {
+        TaskReason.LEASE_EXPIRING: r"\Aa leased secret expires soon\Z",
+        TaskReason.STOPPED_WITH_NODE: r"\Afinished: stopped with its node\Z",
+    }
 )
 
 

@@ -198,6 +198,9 @@ READY_PORT_LABEL = "internal.skep.ready-port"
 NODE_RESTARTED = "the container ended while its node's daemon was down"
 """Suffix of the error of a task that died with its node. Rollouts do not count it as a failure."""
 
+STOPPED_WITH_NODE = "finished: stopped with its node"
+"""The message of a server's task that has exited with 0 because its node shut down."""
+
 
 class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The last in-place reload of a running task's secrets or configs; a Skep extension.

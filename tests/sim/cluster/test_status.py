@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from agent.executor.interface import ExitStatus
 from skep.client.output.overview import format_overview
 from skep.process.tasks import wait_first
 from tests.sim.cluster.disk import DiskState
@@ -126,3 +127,22 @@ async def test_database_that_died_with_its_disk_is_not_blamed_on_a_rotation(clus
     assert finding.NodeID == home.node.node_id
     assert finding.After.startswith("the disk fault of node w1")
     assert "which cannot write to its disk" in finding.Message
+
+
+@pytest.mark.slow
+@simulated(managers=1, workers=1)
+async def test_clean_exit_at_a_reboot_is_not_blamed_on_the_deploy(cluster):
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    await install_shop(cluster)
+    ((machine, database),) = cluster.list_running(DATABASE)
+    containers = machine.engine.list_running()
+
+    machine.power_off()
+    for container in containers:
+        container.exit = ExitStatus(0, "stopped with the daemon")
+    machine.power_on()
+    await asyncio.sleep(5)
+
+    problems = (await cluster.read_overview()).Problems
+    (finding,) = (problem for problem in problems if problem.Name == database.service)
+    assert finding.After.startswith("the restart of node w1")

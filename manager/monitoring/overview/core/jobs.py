@@ -18,6 +18,7 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
@@ -35,7 +36,7 @@ class FailedRuns(Struct, frozen=True):
     """A job's failed runs since its last successful run.
 
     task:        the last task that failed.
-    started_ns:  when the first of these runs began.
+    started_ns:  when the first of these runs began, or when its node's restart ended it.
     window_ns:   the time between the successful run and then; any change in it may be the cause.
     """
 
@@ -63,6 +64,8 @@ def find_failed_runs(view: View, service: Service) -> FailedRuns | None:
             break
     if not failures:
         return None
+    if all(TaskReason.NODE_RESTARTED in task.reasons for task in failures):
+        started_ns = min(task.ended_ns for task in failures)
     return FailedRuns(max(failures, key=lambda task: task.ended_ns), started_ns, window_ns)
 
 

@@ -282,7 +282,7 @@ def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, Caus
 
 def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:
     """Yield the events of a node that have affected one of its tasks."""
-    if TaskReason.NODE_RESTARTED in task.reasons:
+    if task.reasons & {TaskReason.NODE_RESTARTED, TaskReason.STOPPED_WITH_NODE}:
         yield task.ended_ns, "restart"
     if has_disk_fault(node):  # a task may fail before the node's probe does
         began_ns = node.offline_since_ns - _DISK_NOTICE_NS

@@ -4,7 +4,7 @@ import pytest
 
 from manager.state.objects.service import JobRun, Revision, Service
 from skep.api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
-from skep.api.types.tasks import RestartPolicy, TaskSpec, TaskState
+from skep.api.types.tasks import NODE_RESTARTED, RestartPolicy, TaskSpec, TaskState
 
 SPEC = ServiceSpec(
     Name="nightly",
@@ -82,3 +82,14 @@ async def test_hung_run_is_reported_early_if_earlier_runs_were_far_shorter(
     shop.wait(1)
 
     assert [f.Reason for f in shop.list_problems()] == (["job-overdue"] if limit_s else [])
+
+
+async def test_run_that_a_power_cut_has_ended_is_not_blamed_on_an_update(shop):
+    task = await start_run(shop, 1)
+    await shop.put(Revision(id="nightly.2", service_id="nightly", number=2, spec=SPEC))
+    shop.wait(600)
+    await shop.end(task, f"task: non-zero exit (137): {NODE_RESTARTED}")
+
+    (finding,) = shop.list_problems()
+
+    assert finding.After.startswith("the restart of node")
