@@ -21,6 +21,7 @@ from tests.sim.cluster.schedule import (
     run_data_episode,
     run_group_episode,
     run_preview_episode,
+    run_report_episode,
 )
 from tests.sim.cluster.status import LATE_EVENT
 from tests.sim.cluster.world import World
@@ -40,6 +41,8 @@ async def _run_scenario(options: argparse.Namespace, world: World) -> None:
         await run_data_episode(world, options.fault)
     elif options.previews:
         await run_preview_episode(world, options.fault)
+    elif options.reports:
+        await run_report_episode(world, options.fault)
     elif options.groups:
         await run_group_episode(world, options.fault)
     else:
@@ -75,6 +78,7 @@ def _parse_options() -> argparse.Namespace:
     add("--data", action="store_true", help="run only backups, restores and second writers")
     add("--groups", action="store_true", help="run only the planned stops of a replication group")
     add("--previews", action="store_true", help="run only the expiry of previews")
+    add("--reports", action="store_true", help="run only a scheduled job and its stack's deploys")
     add("--trace", action="store_true", help="print all steps")
     add("--keep-going", action="store_true", help="do not stop at the first failure")
     return parser.parse_args()

@@ -73,6 +73,14 @@ OLD_BUGS = {
     "undone-restore": OldBug(
         "manager/data/restores/driver.py", "record_points(tx, operation)", "pass"
     ),
+    # A job's next run began between a failed task and its retry.
+    "run-before-retry": OldBug(
+        "manager/orchestrator/core/job_overlap.py", "may_restart(task, task.ended_ns)", "False"
+    ),
+    # A deploy succeeded while an unchanged service was down.
+    "unchanged-outage": OldBug(
+        "manager/stacks/status.py", "is_down(view, service, now_ns)", "False"
+    ),
     # The next three are broken variants of a preview's expiry, for `--previews`.
     "expiry-by-date": OldBug(
         "manager/previews/loop.py", "seen.remaining_ns - elapsed_ns", "seen.expires_ns - tx.now_ns"

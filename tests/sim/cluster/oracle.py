@@ -28,6 +28,8 @@ class Rule(StrEnum):
     DATABASE_STAYS = "only a drain of its node stops a database"
     RESTART_KEEPS_DATA = "an orderly restart of a daemon leaves no data behind"
     ONE_MIGRATION = "one migration runs at a time"
+    RUNS_TAKE_TURNS = "the runs of a scheduled job never overlap, retries included"
+    SUCCESS_IS_TRUE = "a finished deploy names exactly the services of its stack that are down"
     MEMBER_IS_SPARED = "a planned stop takes neither a group's primary, nor a second member"
     GROUP_KEEPS_WRITES = "a single server starts only on the data of its group's last primary"
     PREVIEW_LASTS = "a stack keeps its volumes for its whole time to live"

@@ -19,6 +19,7 @@ from tests.sim.cluster.ledger import Ledger
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
 from tests.sim.cluster.previews import Previews
+from tests.sim.cluster.reports import Reports
 from tests.sim.cluster.second_writers import MISTAKES, remove_second_service
 from tests.sim.cluster.shop import DATABASE, MIGRATION, WEB, Shop
 from tests.sim.cluster.stand_in_rules import check_short_cut
@@ -52,6 +53,12 @@ async def run_preview_episode(world: World, faults: Sequence[str] = ()) -> None:
     """Run only the episode of `previews.py`, on a smaller cluster."""
     cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
     await Previews(cluster, Oracle(cluster)).run_episode(faults or [*FAULTS])
+
+
+async def run_report_episode(world: World, faults: Sequence[str] = ()) -> None:
+    """Run only the episode of `reports.py`, on a smaller cluster."""
+    cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
+    await Reports(cluster, Oracle(cluster)).run_episode(faults or [*FAULTS])
 
 
 class Schedule:
@@ -101,6 +108,9 @@ class Schedule:
         elif self._cluster.world.seed % 16 == 9:
             self._trace.add("schedule", "previews")
             await Previews(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
+        elif self._cluster.world.seed % 32 == 17:
+            self._trace.add("schedule", "a scheduled job, and deploys beside an outage")
+            await Reports(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()

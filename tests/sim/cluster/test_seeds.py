@@ -60,6 +60,18 @@ def test_broken_expiry_breaks_a_rule(variant, rule):
     assert rule in result.stdout
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(600)  # only some seeds meet the bug
+@pytest.mark.parametrize(
+    ("bug", "rule"),
+    [("run-before-retry", Rule.RUNS_TAKE_TURNS), ("unchanged-outage", Rule.SUCCESS_IS_TRUE)],
+)
+def test_old_bug_of_a_job_or_a_deploy_breaks_a_rule(bug, rule):
+    result = run_seeds("tests.sim.cluster.old_bugs", bug, "--reports", "--seeds", "30")
+
+    assert rule in result.stdout
+
+
 @pytest.mark.parametrize("name", OLD_BUGS)
 def test_old_bug_can_still_be_put_back(name):
     bug = OLD_BUGS[name]
