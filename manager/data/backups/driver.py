@@ -15,7 +15,7 @@ from manager.data.operations.driver import Cancelled, Driver, OperationRun
 from manager.data.operations.steps import StepFailed
 from manager.data.repositories.core.access import Repository, load_repository
 from manager.data.repositories.core.records import get_writer_id
-from manager.data.repositories.open import open_repository, wait_for_turn
+from manager.data.repositories.open import open_repository, wait_for_turn, warn_of_failed_check
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import GoodBackup
@@ -49,6 +49,7 @@ class BackupDriver(Driver):
         operation = run.operation
         node_id = operation.source_node_id
         repository = await open_repository(run, repository, node_id, may_create=True)
+        await warn_of_failed_check(run, repository)
         stopped = _list_read_in_stop(operation)
         for volume in stopped:
             await run.report("uploading the data, while the tasks still run")

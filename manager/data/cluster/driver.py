@@ -19,7 +19,7 @@ from manager.data.operations.steps import StepFailed
 from manager.data.repositories.core.access import Repository, get_swarm_repository_name
 from manager.data.repositories.core.nodes import choose_repository_node
 from manager.data.repositories.core.records import get_writer_id
-from manager.data.repositories.open import open_repository, wait_for_turn
+from manager.data.repositories.open import open_repository, wait_for_turn, warn_of_failed_check
 from manager.images.tracker import ImageTracker
 from manager.state.backup_codec import BackupCodec, BackupHeader
 from manager.state.core.transaction import Transaction
@@ -59,6 +59,7 @@ class ClusterBackupDriver(Driver):
         check_repository(run.view(), repository)
         node_id = choose_repository_node(run.view(), repository).id
         repository = await open_repository(run, repository, node_id, may_create=True)
+        await warn_of_failed_check(run, repository)
         # An image whose snapshot is unreadable is written again.
         step = ListClusterSnapshots(Repository=repository.access, MayBePartial=True)
         snapshots = await run.step(node_id, step, list[ClusterSnapshot])

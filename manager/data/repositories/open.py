@@ -63,3 +63,13 @@ async def open_repository(
     # The secret may have got another address in the meantime, which needs its own turn.
     opened = await wait_for_turn(run, repository.secret)
     return await open_repository(run, opened, node_id, may_create=may_create)
+
+
+async def warn_of_failed_check(run: OperationRun, repository: Repository) -> None:
+    """Warn a backup's user: restic does not upload data again that a damaged pack should have."""
+    failure = repository.record.check.failure if repository.record else None
+    if failure is not None and not failure.is_cancelled:
+        await run.add_note(
+            f"warning: the last check of {repository.secret} has failed, and this backup may reuse "
+            'damaged data: see "Repair damaged data" in docs/reference/backups.md'
+        )

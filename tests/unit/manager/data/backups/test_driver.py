@@ -11,7 +11,7 @@ from skep.api.errors import Conflict, InvalidArgument, SkepError
 from skep.api.types.backups import ResetRequest
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import BackUpVolume, OpenRepository
+from skep.api.types.volume_steps import BackUpVolume, CheckRepository, OpenRepository
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.data.backups.world import backup, env_file, volume
 from tests.unit.manager.orchestrator.claims.world import app
@@ -215,3 +215,17 @@ def test_copy_of_a_running_databases_files_gets_a_warning(shop, target, labels, 
     notes = shop.back_up("pg").notes
 
     assert ["may be unusable" in note for note in notes] == [True] * is_warned
+
+
+def test_backup_warns_until_a_failed_check_of_its_repository_passes(shop):
+    shop.deploy(stack(app("db", volume("pg"))))
+    shop.back_up("pg")
+    shop.restic.errors[CheckRepository] = "a pack is damaged"
+    shop.check()
+
+    [note] = shop.back_up("pg").notes
+    shop.restic.errors.clear()
+    shop.check()
+
+    assert note.startswith("warning: the last check of backups has failed")
+    assert shop.back_up("pg").notes == []
