@@ -18,11 +18,13 @@ from manager.stacks.core.hazards.databases import iter_database_hazards
 from manager.stacks.core.hazards.mounts import iter_mount_hazards, iter_removal_hazards
 from manager.stacks.core.hazards.passwords import (
     iter_lockout_hazards,
+    iter_migration_hazards,
     iter_rollout_hazards,
     map_password_changes,
 )
 from manager.stacks.core.history import list_deployed_commits
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.phases import build_graph, order_steps
 from manager.stacks.renames import check_renamed_project, iter_empty_successor_hazards
 from manager.state.objects.stack import StackSnapshot
 from manager.state.queries.mounts import list_mounts
@@ -125,6 +127,10 @@ def _review_password_changes(changeset: Changeset, before: Specs, after: Specs) 
         changes = {name: change for name, change in changes.items() if change.passwords}
     in_rollout = [change.Name for change in changeset.changes if change.Strategy]
     changeset.hazards += iter_rollout_hazards(before, after, changes, in_rollout)
+    if declared := [name for name, change in changes.items() if change.passwords]:
+        changed = after.keys() & {c.Name for c in changeset.changes if c.Kind == "service"}
+        steps = order_steps(build_graph(changeset.stack, [*after.values()]), changed)
+        changeset.hazards += iter_migration_hazards(before, after, declared, steps)
 
 
 def _list_specs(changeset: Changeset, baseline: StackSnapshot) -> tuple[Specs, Specs]:

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from urllib.parse import quote
 
 from manager.stacks.core.hazards.addresses import Specs
 from manager.stacks.core.hazards.databases import DatabaseChange, compare_databases
 from manager.stacks.core.new_credentials import replaces_credentials
 from manager.state.core.transaction import Transaction
+from manager.state.objects.stack import DeployStep
 from manager.state.queries.variables import read_content, read_variables
 from skep.api.field_changes import is_password_name
 from skep.api.labels.secret_variables import list_sources
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import DeployPhase
 
 
 def map_password_changes(tx: Transaction, before: Specs, after: Specs) -> dict[str, DatabaseChange]:
@@ -39,6 +41,30 @@ def iter_rollout_hazards(
                 + ", ".join(databases),
                 Remedy="deploy the password alone with --skip-canary, and the new code afterwards",
             ).as_blocking("rollout", *databases)
+
+
+def iter_migration_hazards(
+    before: Specs, after: Specs, databases: Collection[str], steps: Iterable[DeployStep]
+) -> Iterator[Hazard]:
+    """Name each client that gets a new password only after jobs that follow its database."""
+    updated: list[str] = []
+    jobs: list[str] = []
+    for step in steps:
+        updated += [name for name in step.services if name in databases]
+        if updated and step.phase is DeployPhase.JOBS:
+            jobs += step.services
+            continue
+        for name in sorted(before.keys() & {*step.services} - {*databases}) if jobs else ():
+            is_job = after[name].Mode.ReplicatedJob or after[name].Mode.GlobalJob
+            if not is_job and replaces_credentials(before[name], after[name]):
+                yield Hazard(
+                    Kind=HazardKind.DOWNTIME.value,
+                    Object=f"service {name}",
+                    Message=f"its tasks lack the new password of {', '.join(updated)} until the "
+                    f"end of {', '.join(jobs)}",
+                    Remedy="change the password apart from a long migration, as with "
+                    "`skep secret rotate`",
+                )
 
 
 def iter_lockout_hazards(

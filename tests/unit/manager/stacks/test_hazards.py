@@ -15,7 +15,8 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
-from tests.unit.manager.stacks.harness import BROKEN, Shop, stack
+from tests.unit.manager.orchestrator.core.world import job
+from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 DEPLOYED = DeployState.DEPLOYED
 PATH = "/var/lib/postgresql/data"
@@ -288,3 +289,22 @@ def test_name_accepts_a_password_that_each_request_generates(shop) -> None:
     [name] = shop.list_stops(spec)
 
     assert shop.deploy(spec, Accept=[name]) is DEPLOYED
+
+
+def test_new_password_names_the_clients_that_wait_for_a_migration(shop) -> None:
+    def release(password, image="v1"):
+        env = [f"DATABASE_URL=postgres://shop:{password}@db/shop"]
+        return stack(
+            db(env=[f"POSTGRES_PASSWORD={password}"], labels={"skep.database": "postgres"}),
+            service("migrate", image, job(1), labels={"skep.depends_on": "db"}),
+            web(env=env, labels={"skep.depends_on": "migrate:complete"}),
+        )
+
+    def list_locked_out(spec):
+        return [h.Object for h in shop.plan(spec).Hazards if "shop_migrate" in h.Message]
+
+    assert shop.deploy(release("old")) is DEPLOYED
+
+    assert list_locked_out(release("new", "v2")) == ["service shop_web"]
+    assert list_locked_out(release("old", "v2")) == []
+    assert list_locked_out(release("new")) == []
