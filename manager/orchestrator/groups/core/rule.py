@@ -129,7 +129,10 @@ def _describe_switchover(group: Group, slot: int, error: str) -> MemberWait:
     reason = f"waits for the switchover to {group.service.spec.Name}.{slot}"
     if not error:
         return MemberWait(reason)
-    remedy = f"correct {REPLICATION_SWITCHOVER}, or move the role by hand"
+    remedy = (
+        f"check that the members reach each other, correct {REPLICATION_SWITCHOVER}, "
+        "or move the role by hand"
+    )
     return MemberWait(f"{reason}, which is tried again ({error}): {remedy}", is_stuck=True)
 
 

@@ -309,7 +309,10 @@ def _report_result(
     if states.isdisjoint(_FAILED_STATES):
         return ExitCode.OK
     if not any(service.IsRefused for service in services):  # its message has the remedy
-        progress.warn(f"rotate to other content, or go back with `skep {kind} rollback {name}`")
+        progress.warn(
+            "if the new version is the cause, rotate to other content, or go back with "
+            f"`skep {kind} rollback {name}`"
+        )
     return ExitCode.FAILED if RotationState.ROLLED_BACK in states else ExitCode.HALTED
 
 
