@@ -33,16 +33,16 @@ def parse_since(text: str) -> str:
     return f"{max(since_s, 0):.6f}"
 
 
-def parse_point_in_time(text: str) -> str:
+def parse_point_in_time(text: str, now_s: float = 0) -> str:
     """Convert a time, or a duration before now, to RFC 3339. Errors: ArgumentTypeError.
 
     A time without a zone is local. One without a fraction stands for the end of its second, so
-    that a time copied from a listing includes the listed object.
+    that a time copied from a listing includes the listed object. `now_s` replaces the local clock.
     """
     stripped = text.strip()
     try:
         if (duration_ns := parse_duration(stripped.removesuffix(" ago"))) is not None:
-            moment = datetime.fromtimestamp(time.time() - duration_ns / 1e9, UTC)
+            moment = datetime.fromtimestamp((now_s or time.time()) - duration_ns / 1e9, UTC)
         elif _UNIX_TIME.fullmatch(stripped) and len(stripped) > len("YYYYMMDD"):
             moment = datetime.fromtimestamp(float(stripped), UTC)
         else:

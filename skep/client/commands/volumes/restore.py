@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Any, Final
 
 from skep.api.progress import human_size
 from skep.api.types.restores import (
@@ -23,10 +23,12 @@ from skep.api.types.volume_operations import (
 from skep.client.command import Command, UsageError
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations
 from skep.client.connection.api_client import ApiClient, connect
+from skep.client.connection.objects import fetch_if_allowed
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_error, print_lines, print_warnings
 from skep.client.times import format_age_s, format_time, parse_point_in_time
+from skep.process.times import SECOND_NS, from_api_time
 
 _HEADINGS: Final = ("ID", "VOLUME", "TIME", "AGE", "SIZE", "KIND", "REPOSITORY")
 _SHORT_ID_LENGTH: Final = 8
@@ -141,7 +143,7 @@ def _add_restore_arguments(parser: argparse.ArgumentParser) -> None:
     sources = parser.add_mutually_exclusive_group()
     sources.add_argument(
         "--at",
-        type=parse_point_in_time,
+        type=_check_time,
         metavar="TIME",
         help="take the newest snapshot that is not after this time, such as 2h, 3d or "
         "'2026-01-31 12:00' (local time)",
@@ -178,6 +180,17 @@ def _add_restore_arguments(parser: argparse.ArgumentParser) -> None:
     add_follow_flags(parser)
 
 
+def _check_time(text: str) -> str:
+    parse_point_in_time(text)
+    return text
+
+
+def _fetch_time_s(api: ApiClient) -> float:
+    """Return the manager's time, or 0. The cluster checks that clock, but not the client's."""
+    info = fetch_if_allowed(api, "/info", dict[str, Any])
+    return from_api_time(info["SystemTime"]) / SECOND_NS if info else 0
+
+
 def _restore(args: argparse.Namespace) -> ExitCode:
     api = connect(args)
     for flag in ("snapshot", "from_copy", "name", "node", "cluster"):
@@ -186,7 +199,7 @@ def _restore(args: argparse.Namespace) -> ExitCode:
             raise UsageError(f"--{'as' if flag == 'name' else flag.replace('_', '-')} is empty")
     request = VolumeRestoreRequest(
         Volume=args.volume,
-        At=args.at or "",
+        At=parse_point_in_time(args.at, _fetch_time_s(api)) if args.at else "",
         Snapshot=args.snapshot or "",
         Copy=args.from_copy or "",
         Cluster=args.cluster or "",
