@@ -270,8 +270,11 @@ class SessionTable:
         return self._disconnected_since[node_id] + self.grace_period_s + extra_s
 
     def _restart_timeout(self, node_id: str, now_s: float) -> None:
-        del self._last_heartbeat[node_id]
-        self._last_heartbeat[node_id] = now_s
+        # Keep the extension of `change_period`: a report counts as a heartbeat, but its response
+        # does not tell the agent the new period.
+        if self._last_heartbeat[node_id] <= now_s:
+            del self._last_heartbeat[node_id]
+            self._last_heartbeat[node_id] = now_s
 
     def _forget_absence(self, node_id: str) -> None:
         self._absent_since.pop(node_id, None)

@@ -272,3 +272,19 @@ def older_level(monkeypatch):
 @simulated(managers=1, workers=2)
 async def test_older_compatibility_level_has_no_stand_ins(cluster):
     await assert_no_stand_ins(cluster, faults.isolate(cluster, cluster["w2"], 10))
+
+
+@pytest.mark.slow
+@simulated(managers=1, workers=2, spec={"Dispatcher": {"HeartbeatPeriod": 60 * 10**9}})
+async def test_deploy_after_the_heartbeat_period_shrinks_keeps_its_tasks(cluster):
+    """`skep cluster upgrade` ends with this change of the period."""
+    swarm = await cluster.request("GET", "/swarm")
+    spec = swarm["Spec"] | {"Dispatcher": {"HeartbeatPeriod": 5 * 10**9}}
+    await cluster.request("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
+    task_ids = await create_api(cluster)
+    versions = [node["Version"] for node in await cluster.request("GET", "/nodes")]
+
+    await asyncio.sleep(80)
+
+    assert list_running(cluster) == await list_stored(cluster) == task_ids
+    assert [node["Version"] for node in await cluster.request("GET", "/nodes")] == versions

@@ -324,3 +324,14 @@ def test_losses_are_not_sudden_if_they_are_many_or_the_leader_was_congested(
     sessions.expire(1, is_congested=is_congested)
 
     assert sessions.list_sudden_losses(2) == expected
+
+
+def test_report_does_not_shorten_the_deadline_of_a_node_on_the_old_period() -> None:
+    """A task's status counts as a heartbeat, but its response does not have the new period."""
+    sessions = SessionTable(60, compute_grace_period_s(60))
+    sessions.register("n", "s", 0)
+    sessions.change_period(5)
+    sessions.heartbeat("n", "s", 10)
+
+    assert sessions.expire(69) == []
+    assert sessions.expire(70) == ["n"]
