@@ -22,7 +22,7 @@ class DataEnv:
     dump_locks: WeakValueDictionary[str, asyncio.Lock] = field(
         default_factory=WeakValueDictionary, kw_only=True
     )
-    """By container id; each is held during a dump for a standby or data copy, with its hooks."""
+    """By container id; each is held during the dump and the hooks of a backup or a copy."""
 
     @property
     def volumes(self) -> VolumesEnv:

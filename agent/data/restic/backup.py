@@ -5,6 +5,7 @@ open ──► Before ──► snapshot of the files, or of a dump ──► Af
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
@@ -65,6 +66,9 @@ async def _back_up(
     for backup in backups:
         await backup.prepare()
     async with AsyncExitStack() as hooks:
+        # Lock only now, so that a repository that does not open delays no standby copy's dump.
+        for container_id in sorted({step.ContainerID for step in steps} - {""}):
+            await hooks.enter_async_context(env.dump_locks.setdefault(container_id, asyncio.Lock()))
         keys = [(step.ContainerID, step.Before, step.After) for step in steps]
         commands = {
             key: await hooks.enter_async_context(run_hooks(env, step))

@@ -97,10 +97,6 @@ async def run_hooks(env: DataEnv, step: BackUpVolume | StageDump) -> AsyncIterat
         yield commands
         return
     await env.hooks_recovered.wait()  # an old `After` must not undo the new `Before`
-    if isinstance(step, BackUpVolume) and (lock := env.dump_locks.get(step.ContainerID)):
-        # The leader is about to end a standby copy's dump. Wait for that dump's `After` too.
-        async with lock:
-            pass
     await commands.save()
     try:
         await commands.run_before(step.Before)

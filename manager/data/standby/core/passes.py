@@ -38,6 +38,9 @@ def explain_pause(state: State, plan: StandbyPlan, copy_id: str) -> str:
 
 
 def _goes_first(operation: VolumeOperation, copy: StandbyCopy) -> bool:
+    if operation.kind is VolumeOperationKind.BACKUP:
+        # It can wait long for its repository. The node keeps the dumps and their hooks apart.
+        return operation.holds_claims
     if operation.restore is not None:
         # Until its end, a restore can roll back, unless the old data is lost.
         is_switched = operation.phase is VolumeOperationPhase.STARTING

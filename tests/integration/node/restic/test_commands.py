@@ -9,7 +9,8 @@ import msgspec
 import pytest
 
 from agent.data.commands import CommandFailed, ShellCommand, run_in_container
-from agent.data.env import DataEnv
+from agent.data.dumps import stage_dump
+from agent.data.env import DataEnv, StepProgress
 from agent.data.restic import hooks
 from agent.data.restic.backup import back_up_volumes
 from agent.data.restic.core.failures import RepositoryLocked
@@ -204,3 +205,15 @@ async def test_next_daemon_ends_the_dump_and_runs_the_second_hook(node, containe
     with pytest.raises(CommandFailed, match="the dump command exited with code 137"):
         await task
     assert list(journal.iterdir()) == []
+
+
+async def test_dump_for_a_copy_waits_for_the_hooks_of_a_backup(node, container):
+    backup = await start_endless_backup(node, container)
+    assert node.env.dump_locks[container].locked()
+    step = steps.StageDump(
+        OperationID="copy", Index=0, Owner="", ContainerID=container, Dump="echo rows", **HOOKS
+    )
+
+    await asyncio.gather(stage_dump(node.env, step, StepProgress()), cancel(backup))
+
+    assert (node.volume / "log").read_text().split() == ["before", "after"] * 2

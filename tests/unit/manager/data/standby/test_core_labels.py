@@ -13,6 +13,8 @@ from manager.services.create import create_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.ids import new_object_id
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.process.times import MINUTE_NS, SECOND_NS
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.restores.conftest import world
@@ -166,3 +168,26 @@ def test_node_of_an_older_release_gets_no_copy(world):
         world.call(world.leader.change_node(node_id, downgrade))
 
     assert (place(world), list_reasons(world)) == ([], ["standby-missing"])
+
+
+@pytest.mark.parametrize(
+    ("kind", "phase", "is_paused"),
+    [
+        (Kind.BACKUP, Phase.PREPARING, False),
+        (Kind.BACKUP, Phase.STOPPING, True),
+        (Kind.RESTORE, Phase.PREPARING, True),
+    ],
+)
+def test_dump_goes_on_while_a_backup_waits_for_its_repository(world, kind, phase, is_paused):
+    world.run(app("db", volume(STANDBY), labels=DUMP_LABELS))
+    [copy], [plan] = place(world), list_standby_plans(world.view)
+    world.back_up("shop_data")
+    world.start_restore("shop_data", Replace=True)
+
+    def explain(tx):
+        [started] = tx.volume_operations
+        restore = None if kind is Kind.BACKUP else started.restore
+        tx.volume_operations.update(replace(started, kind=kind, phase=phase, restore=restore))
+        return explain_pause(tx, plan, copy.id)
+
+    assert bool(world.call(world.env.store.dry_run(explain))) == is_paused
