@@ -50,7 +50,8 @@ def _launch(plan: SandboxPlan, command: list[str]) -> None:
     linux.set_parent_death_signal(signal.SIGKILL)
     if os.getppid() != plan["daemon_pid"]:
         raise OSError("the daemon has exited")
-    if plan["is_background"]:
+    # During an upgrade, a daemon of 0.4.0 starts this launcher, and its plan lacks the key.
+    if plan.get("is_background"):
         _lower_priority()
     if plan["hostname"]:
         linux.unshare(linux.CLONE_NEWUTS)
