@@ -31,6 +31,7 @@ from skep.process.version import installed_version
 T = TypeVar("T")
 
 DEFAULT_TIMEOUT_S = 60.0
+_NOTICE_DELAY_S = 5.0
 _MAX_IDLE_S = 3.0  # short, since only GETs are retried if the server closed an idle connection
 _CHUNK_BYTES = 1 << 20
 _MAX_ERROR_BYTES = 1 << 20
@@ -80,6 +81,7 @@ class ApiClient:
         self.endpoint = endpoint
         self._headers = headers or {}
         self._ssh_relay = "docker"
+        self._has_sent = False
         self._idle: tuple[DaemonStream, float] | None = None
         """The last connection and when it went idle. Reusing it avoids a handshake or login."""
         self._lock = threading.Lock()
@@ -107,7 +109,8 @@ class ApiClient:
         self, method: str, path: str, **options: Unpack[RequestOptions]
     ) -> Iterator[HTTPResponse]:
         """Send a request, and yield the response. Use `read_chunks` to detect a truncated body."""
-        stream, response = self._send_until_admitted(method, path, options)
+        with self._announce_first_wait():
+            stream, response = self._send_until_admitted(method, path, options)
         is_reusable = False
         try:
             check_status(response)
@@ -167,6 +170,23 @@ class ApiClient:
 
     def __del__(self) -> None:
         self.close()
+
+    @contextmanager
+    def _announce_first_wait(self) -> Iterator[None]:
+        """Name a remote daemon on the terminal if its first response is late, as when it is off."""
+        is_first, self._has_sent = not self._has_sent, True
+        is_dialled = self.endpoint.scheme != "unix" and self._open_transport is None
+        if not (is_first and is_dialled and sys.stderr.isatty()):
+            yield
+            return
+        notice = f"Waiting for an answer from {self.endpoint}\n"
+        timer = threading.Timer(_NOTICE_DELAY_S, sys.stderr.write, [notice])
+        timer.daemon = True
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
 
     def _send_until_admitted(
         self, method: str, path: str, options: RequestOptions

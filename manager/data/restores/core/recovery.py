@@ -243,14 +243,24 @@ def _choose_source(
         plan.Warnings.extend(list_losses(source, standby, request.node_name))
         place = MovedCopy(f"the standby copy of {source}", standby.node_id, standby.source.time_ns)
         return define_from_standby(state, group, source, owner, standby), place
-    elif stored:
+    elif stored and not (stored.snapshot.IsDump and _can_stay_behind(group)):
         plan.Warnings.extend(warnings)
         return define_volume(state, source, owner, group, stored), None
     elif _is_needed(group, source):
         plan.Problems.append(f"{lack}; {_suggest_without(group, source)}")
     else:
-        plan.Warnings.append(f"{lack}; no service mounts it any more")
+        plan.Warnings.append(
+            f"{source} is not restored, because no service is left to load its dump: if you need "
+            "it, run `skep deploy --detach`, and repeat this command"
+            if stored
+            else f"{lack}; no service mounts it any more"
+        )
     return None
+
+
+def _can_stay_behind(group: DataGroup) -> bool:
+    """Return whether a group is one unused volume, whose home keeps a later service waiting."""
+    return not group.slots and bool(group.claims) and len(group.sources) == 1
 
 
 def _suggest_without(group: DataGroup, source: str) -> str:

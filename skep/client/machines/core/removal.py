@@ -148,14 +148,16 @@ def _check_last_node(targets: Sequence[Target], options: RemovalOptions) -> Iter
 
 
 def _check_quorum(nodes: Sequence[Node], leaving_ids: set[str]) -> Iterator[str]:
-    staying = [n for n in nodes if n.ID not in leaving_ids and n.Spec.Role == NodeRole.MANAGER]
+    # After --force-new-cluster, the former managers keep their role, but are no Raft members.
+    members = [node for node in nodes if node.ManagerStatus is not None]
+    staying = [n for n in members if n.ID not in leaving_ids and n.Spec.Role == NodeRole.MANAGER]
     absent = [node.Description.Hostname for node in staying if not is_reachable_manager(node)]
     if not staying:
         yield (
             "no manager would be left: first promote another node with `docker node promote`. To "
             "end the cluster, remove its last manager alone, after all other nodes"
         )
-    elif _removes_manager(nodes, leaving_ids) and 2 * len(absent) >= len(staying):
+    elif _removes_manager(members, leaving_ids) and 2 * len(absent) >= len(staying):
         yield (
             f"the remaining managers would have no quorum without {join_names(absent)}: bring "
             "that node back, or remove it first"
@@ -163,7 +165,7 @@ def _check_quorum(nodes: Sequence[Node], leaving_ids: set[str]) -> Iterator[str]
 
 
 def _warn_about_managers(nodes: Sequence[Node], leaving_ids: set[str]) -> Iterator[str]:
-    count = sum(is_manager(node) for node in nodes if node.ID not in leaving_ids)
+    count = sum(node.ManagerStatus is not None for node in nodes if node.ID not in leaving_ids)
     if _removes_manager(nodes, leaving_ids) and count in (1, 2):
         left = "one manager is left" if count == 1 else "two managers are left, and need each other"
         yield (

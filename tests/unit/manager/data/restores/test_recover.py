@@ -361,3 +361,15 @@ def test_unused_volume_without_a_backup_is_a_warning_and_keeps_its_home(world) -
 
     assert group.Warnings == ["the volume shop_pg has no backup; no service mounts it any more"]
     assert (group.Problems, group.OperationID, world.homes) == ([], "", {"shop_pg": home})
+
+
+def test_dump_of_a_removed_service_is_a_warning_and_keeps_its_home(world) -> None:
+    home = world.run(app("db", PG))
+    world.back_up("shop_pg", IsDump=True)
+    world.call(remove_service(world.env, "shop_db"))
+    world.lose(home)
+
+    (group,) = world.recover(home).Groups
+
+    assert (group.Problems, group.OperationID, world.homes) == ([], "", {"shop_pg": home})
+    assert "shop_pg is not restored" in group.Warnings[0]

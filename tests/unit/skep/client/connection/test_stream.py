@@ -1,10 +1,11 @@
 """The errors of a connection through ssh name the way out."""
 
 import sys
+from contextlib import redirect_stderr
 
 import pytest
 
-from skep.client.connection import ssh
+from skep.client.connection import api_client, ssh
 from skep.client.login.contexts import LoginContext
 from skep.client.main import main
 
@@ -46,3 +47,16 @@ def test_refused_socket_behind_ssh_names_sudo(fail_ssh, capsys):
 
     assert main(["-H", "ssh://admin@node2", "node", "ls"]) == 1
     assert "ssh admin@node2 sudo skep" in capsys.readouterr().err
+
+
+def test_terminal_shows_which_daemon_has_not_answered(tmp_path, monkeypatch):
+    """The connection fails only once the notice is in the file that stands for the terminal."""
+    screen = tmp_path / "screen"
+    command = ["timeout", "10", "sh", "-c", f"until [ -s {screen} ]; do :; done; exit 255"]
+    monkeypatch.setattr(ssh, "build_ssh_command", lambda *_: command)
+    monkeypatch.setattr(api_client, "_NOTICE_DELAY_S", 0)
+    with screen.open("w", buffering=1) as terminal, redirect_stderr(terminal):
+        terminal.isatty = lambda: True
+        assert main(["-H", "ssh://admin@node1", "node", "ls"]) == 1
+
+    assert screen.read_text().startswith("Waiting for an answer from ssh://admin@node1")

@@ -1,6 +1,7 @@
 """The plan of a removal names each loss and each downtime, and only the right flag accepts it."""
 
 import pytest
+from msgspec.structs import replace
 
 from skep.api.types.claims import ClaimState, ClaimStatus
 from skep.api.types.drain_plans import DrainPlan
@@ -256,3 +257,15 @@ def test_force_takes_no_second_member_of_a_group():
 
     assert problem.startswith("db would keep 1 of its 3 members")
     assert plan([create_target("w2!")], claims=claims, force=True).problems == []
+
+
+@pytest.mark.parametrize(("leaving", "is_refused"), [("m3", False), ("m1", True)])
+def test_managers_that_a_forced_new_cluster_has_dropped_have_no_vote(leaving, is_refused):
+    nodes = {name: replace(create_node(f"{name}!"), ManagerStatus=None) for name in ("m2", "m3")}
+    nodes["m1"] = create_node("m1")
+    target = Target(name=leaving, node=nodes[leaving], machine=None, departure=Departure())
+    options = RemovalOptions(force=True, delete_data=False)
+
+    result = plan_removal([target], ClusterState(nodes=[*nodes.values()]), options)
+
+    assert ["no manager would be left" in text for text in result.problems] == [True] * is_refused
