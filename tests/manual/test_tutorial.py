@@ -22,9 +22,10 @@ pytestmark = [needs_hosts, pytest.mark.skipif(not shutil.which("restic"), reason
 
 _PAGES = [*(page.name for page in ROOT.glob("docs/tutorial/*.md")), "staging.md"]
 _SEPARATOR = "== next step =="
+# The checks may count fewer: if a report splits the eight requests, the last has no counterpart.
 _WAIT_FOR_COUNTS = """
 SECONDS=0
-until skep rollout status shop_web | grep '0 of 2 requests.*0 of 6' >/dev/null; do
+until [ "$(skep rollout status shop_web | grep -cE '^(stable .*% +6|canary .*% +2) +0 ')" = 2 ]; do
     [ $SECONDS -lt 120 ] || { skep rollout status shop_web; exit 1; }
     sleep 0.2
 done
