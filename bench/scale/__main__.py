@@ -12,6 +12,7 @@ from bench.managers.store import Report
 from bench.scale.fleet import Fleet
 from bench.scale.managers import run_cluster
 from bench.scale.phases import Run
+from tests.integration.cluster.releases import RELEASES, cache_release
 
 # Agents and tasks.
 CURVE = ((500, 25_000), (2_000, 100_000), (5_000, 250_000), (10_000, 1_000_000))
@@ -19,15 +20,18 @@ _MIN_TIMEOUT_S = 120.0
 _TIMEOUT_PER_TASK_S = 0.003
 
 
-def measure(report: Report, options: argparse.Namespace, agents: int, tasks: int) -> None:
-    """Run all phases on a new cluster."""
-    print(f"\n{agents:,} agents, {tasks:,} tasks; managers: {options.managers}", flush=True)
+def measure(
+    report: Report, options: argparse.Namespace, agents: int, tasks: int, release: str = ""
+) -> None:
+    """Run all phases on a new cluster, whose managers are of a release or of this checkout."""
+    managers_text = f"{options.managers} of {release or 'this checkout'}"
+    print(f"\n{agents:,} agents, {tasks:,} tasks; managers: {managers_text}", flush=True)
     timeout_s = _MIN_TIMEOUT_S + tasks * _TIMEOUT_PER_TASK_S
     with (
-        run_cluster(options.managers) as managers,
+        run_cluster(options.managers, cache_release(release) if release else None) as managers,
         Fleet(managers[0], agents, uses_grpcio=options.grpcio) as fleet,
     ):
-        run = Run(report, managers, fleet, timeout_s)
+        run = Run(report, managers, fleet, timeout_s, options.request_period)
         run.connect_agents()
         run.start_tasks(options.services, tasks // options.services)
         if options.managers > 2 and not options.no_failover:
@@ -43,12 +47,22 @@ def main() -> int:
     parser.add_argument("--managers", type=int, default=3)
     parser.add_argument("--no-failover", action="store_true", help="do not kill the leader")
     parser.add_argument("--grpcio", action="store_true", help="give the agents the real client")
+    parser.add_argument("--beside", choices=RELEASES, help="measure this release's managers too")
+    parser.add_argument(
+        "--request-period",
+        type=float,
+        default=0,
+        help="seconds between the client's reads, and between its writes; default: 20 ms after "
+        "each response, so a faster manager gets more requests",
+    )
     options = parser.parse_args()
     if options.tasks and not options.agents:
         parser.error("--tasks needs --agents")
     sizes = [(options.agents, options.tasks or 50 * options.agents)] if options.agents else CURVE
     report = Report()
     for agents, tasks in sizes:
+        if options.beside:
+            measure(Report(), options, agents, tasks, options.beside)
         measure(report, options, agents, tasks)
     return int(report.missed > 0)
 

@@ -292,6 +292,8 @@ async def _report_health(link: Link) -> None:
     report = msgspec.msgpack.encode(HealthMonitor(link.clock).build_report())
     request = wire.ReportHealthRequest(session_id=link.session_id, report=report, pending_check="")
     response = await link.call(calls.REPORT_HEALTH, request)
+    if not response.period_ms:  # a leader up to 0.4.0 takes only changes
+        await asyncio.Event().wait()
     await asyncio.sleep(random.random() * response.period_ms / 1000)
     while True:
         response = await link.call(calls.REPORT_HEALTH, request)

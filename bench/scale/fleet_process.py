@@ -32,6 +32,8 @@ from skep.pki.tokens import parse_join_token
 from skep.transport.any_stub import AnyStub
 
 _MAX_CONCURRENT_JOINS = 64
+# With thousands of handshakes at once, this process would miss its own time-outs.
+_MAX_STARTING_AGENTS = 256
 _PRINT_INTERVAL_S = 0.02
 
 
@@ -74,15 +76,18 @@ def start_traffic(agents: list[SimulatedAgent], line: bytes) -> None:
 
 
 async def main(address: str, token: str, count: int) -> None:
-    """Join all agents, and then start them at the same moment."""
+    """Join all agents, and then start them as fast as they get sessions."""
     shared = Shared(Counts(), uses_grpcio="--grpcio" in sys.argv)
     loop = asyncio.get_running_loop()
     for signum, sends_samples in ((signal.SIGUSR1, False), (signal.SIGUSR2, True)):
         loop.add_signal_handler(signum, setattr, shared, "sends_samples", sends_samples)
     agents = await join_nodes(address, token, count, shared)
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(agent.run()) for agent in agents]
-        tasks.append(group.create_task(print_counts(shared.counts)))
+        tasks = [group.create_task(print_counts(shared.counts))]
+        for started, agent in enumerate(agents):
+            while started - shared.counts.sessions >= _MAX_STARTING_AGENTS:  # noqa: ASYNC110
+                await asyncio.sleep(_PRINT_INTERVAL_S)
+            tasks.append(group.create_task(agent.run()))
         while line := await asyncio.to_thread(sys.stdin.buffer.readline):
             start_traffic(agents, line)
         for task in tasks:

@@ -25,12 +25,18 @@ class Run:
     """One cluster with its agents. Each phase reports its figures, or raises TimeoutError."""
 
     def __init__(
-        self, report: Report, managers: list[ManagerProcess], fleet: Fleet, timeout_s: float
+        self,
+        report: Report,
+        managers: list[ManagerProcess],
+        fleet: Fleet,
+        timeout_s: float,
+        request_period_s: float,
     ) -> None:
         self._report = report
         self._managers = list(managers)
         self._fleet = fleet
         self._timeout_s = timeout_s
+        self._request_period_s = request_period_s
         self._leader = find_leader(managers)
         self._config_numbers = itertools.count()
 
@@ -98,17 +104,19 @@ class Run:
     @contextmanager
     def _probe(self, phase: str) -> Iterator[None]:
         """Report the times of a client's reads and writes at the leader during the block."""
-        leader = self._leader
+        leader, period_s = self._leader, self._request_period_s
         node_id = leader.get('/nodes?filters={"name":["node0"]}')[0]["ID"]
         filters = quote(json.dumps({"node": [node_id]}))
         paths = ("/services/probe", f"/tasks?filters={filters}", f"/nodes/{node_id}", "/services")
         with (
-            Probe(lambda number: leader.request("GET", paths[number % len(paths)])) as reads,
-            Probe(lambda _: self._write(leader)) as writes,
+            Probe(lambda n: leader.request("GET", paths[n % len(paths)]), period_s) as reads,
+            Probe(lambda _: self._write(leader), period_s) as writes,
         ):
             yield
-        self._report.add(f"p99 of a read, {phase}", reads.p99_ms, "ms", 100, least=False)
-        self._report.add(f"p99 of a write, {phase}", writes.p99_ms, "ms", 50, least=False)
+        for kind, probe, target_ms in (("read", reads, 100), ("write", writes, 50)):
+            median_ms, p99_ms = map(probe.compute_quantile_ms, (0.5, 0.99))
+            self._report.add_info(f"median of {probe.count:,} {kind}s, {phase}", median_ms, "ms")
+            self._report.add(f"p99 of a {kind}, {phase}", p99_ms, "ms", target_ms, least=False)
         failures = reads.failures + writes.failures
         self._report.add(f"failed requests, {phase}", failures, "", 0, least=False)
 

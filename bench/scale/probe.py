@@ -14,12 +14,16 @@ _PAUSE_S = 0.02
 
 
 class Probe(threading.Thread):
-    """Calls `send` with 0, 1, 2 and so on during a `with` block, with a short pause after each."""
+    """Calls `send` with 0, 1, 2 and so on during a `with` block, with a short pause after each.
 
-    def __init__(self, send: Callable[[int], ManagerResponse]) -> None:
+    period_s:  the least time between the starts of two calls.
+    """
+
+    def __init__(self, send: Callable[[int], ManagerResponse], period_s: float) -> None:
         super().__init__()
         self.failures = 0
         self._send = send
+        self._period_s = period_s
         self._times_s: list[float] = []
         self._should_stop = threading.Event()
 
@@ -40,10 +44,14 @@ class Probe(threading.Thread):
             except OSError:
                 self.failures += 1
             self._times_s.append(time.perf_counter() - started_s)
-            if self._should_stop.wait(_PAUSE_S):
+            if self._should_stop.wait(max(_PAUSE_S, self._period_s - self._times_s[-1])):
                 return
 
     @property
-    def p99_ms(self) -> float:
-        """The 99th percentile of the requests' times."""
-        return sorted(self._times_s)[int(len(self._times_s) * 0.99)] * 1e3
+    def count(self) -> int:
+        """The number of requests."""
+        return len(self._times_s)
+
+    def compute_quantile_ms(self, quantile: float) -> float:
+        """Return a quantile of the requests' times."""
+        return sorted(self._times_s)[int(self.count * quantile)] * 1e3
