@@ -12,7 +12,7 @@ from bench.managers.store import Report
 from bench.scale.fleet import Fleet
 from bench.scale.managers import run_cluster
 from bench.scale.phases import Run
-from tests.integration.cluster.releases import RELEASES, cache_release
+from tests.integration.cluster.releases import cache_release
 
 # Agents and tasks.
 CURVE = ((500, 25_000), (2_000, 100_000), (5_000, 250_000), (10_000, 1_000_000))
@@ -47,7 +47,7 @@ def main() -> int:
     parser.add_argument("--managers", type=int, default=3)
     parser.add_argument("--no-failover", action="store_true", help="do not kill the leader")
     parser.add_argument("--grpcio", action="store_true", help="give the agents the real client")
-    parser.add_argument("--beside", choices=RELEASES, help="measure this release's managers too")
+    parser.add_argument("--beside", choices=["0.4.0"], help="measure this release's managers too")
     parser.add_argument(
         "--request-period",
         type=float,

@@ -34,7 +34,7 @@ from skep.transport.any_stub import AnyStub
 _MAX_CONCURRENT_JOINS = 64
 # With thousands of handshakes at once, this process would miss its own time-outs.
 _MAX_STARTING_AGENTS = 256
-_PRINT_INTERVAL_S = 0.02
+_POLL_INTERVAL_S = 0.02
 
 
 async def join_nodes(address: str, token: str, count: int, shared: Shared) -> list[SimulatedAgent]:
@@ -62,7 +62,7 @@ async def print_counts(counts: Counts) -> None:
         if (line := msgspec.json.encode(counts)) != last:
             print(line.decode(), flush=True)
             last = line
-        await asyncio.sleep(_PRINT_INTERVAL_S)
+        await asyncio.sleep(_POLL_INTERVAL_S)
 
 
 def start_traffic(agents: list[SimulatedAgent], line: bytes) -> None:
@@ -85,8 +85,9 @@ async def main(address: str, token: str, count: int) -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(print_counts(shared.counts))]
         for started, agent in enumerate(agents):
+            # The counts are plain numbers, with no event to wait for.
             while started - shared.counts.sessions >= _MAX_STARTING_AGENTS:  # noqa: ASYNC110
-                await asyncio.sleep(_PRINT_INTERVAL_S)
+                await asyncio.sleep(_POLL_INTERVAL_S)
             tasks.append(group.create_task(agent.run()))
         while line := await asyncio.to_thread(sys.stdin.buffer.readline):
             start_traffic(agents, line)
