@@ -73,6 +73,18 @@ def describe_awaited_password(state: View | Transaction, client: Service) -> str
     return ""
 
 
+def is_locked_out(state: View, client: TaskSpec) -> bool:
+    """Return whether a database has replaced the password that a client's task has."""
+    state = state.unfiltered
+    for database in _iter_databases(state, client):
+        own = _read_passwords(state, database.spec, client)
+        tasks = state.tasks.by(service=database.id)
+        accepted = [task.spec for task in tasks if is_target(task) and not lacks_password(task)]
+        if accepted and all(_read_passwords(state, database.spec, s) != own for s in accepted):
+            return True
+    return False
+
+
 def list_client_ids(view: View, task: Task) -> list[str]:
     """Return the services that may wait for a database's task."""
     ids = sorted(list_password_ids(task.spec, task.service_labels))

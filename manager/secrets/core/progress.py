@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core.blocked_update import get_blocked_reason
 from manager.orchestrator.core.database_passwords import (
     describe_awaited_password,
+    is_locked_out,
     lacks_password,
     list_password_ids,
     list_password_variables,
@@ -50,6 +51,8 @@ BLOCKED_TIMEOUT_NS: Final = 30 * SECOND_NS
 NO_PROGRESS_TIMEOUT_NS: Final = 10 * MINUTE_NS
 """How long an update may stall for no known reason, as during the pull of a large image."""
 
+_FAILED_STATES: Final = (RotationState.HALTED, RotationState.ROLLED_BACK)
+
 
 def assess_rotation(
     view: View, version_id: str, other_ids: Collection[str], now_ns: int
@@ -62,7 +65,7 @@ def assess_rotation(
     ]
     pairs = [(s, _assess_service(view, s, version_id, set(other_ids), now_ns)) for s in services]
     has_failed_database = any(
-        rotation.State in (RotationState.HALTED, RotationState.ROLLED_BACK)
+        rotation.State in _FAILED_STATES
         for service, rotation in pairs
         if list_password_variables(service.spec)
     )
@@ -90,7 +93,13 @@ def _assess_service(
         or (previous is not None and references_any(previous.TaskTemplate, other_ids))
         or (is_password and state is not RotationState.DONE),
         IsRefused=is_password and _has_refused_password(tasks, other_ids),
+        IsLockedOut=state in _FAILED_STATES and _has_locked_out_task(view, tasks, other_ids),
     )
+
+
+def _has_locked_out_task(view: View, tasks: list[Task], other_ids: set[str]) -> bool:
+    old = {t.spec_version: t.spec for t in tasks if references_any(t.spec, other_ids)}
+    return any(is_locked_out(view, spec) for spec in old.values())
 
 
 def _has_refused_password(tasks: list[Task], other_ids: set[str]) -> bool:
@@ -216,6 +225,9 @@ def _find_task_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
         task.consecutive_early_exits and task.status.State < TaskState.RUNNING for task in tasks
     ):
         return "its tasks keep failing"
+    for task in view.tasks.by(service=service.id):  # a rejected task is never active
+        if task.status.State is TaskState.REJECTED and task.desired_state <= TaskState.RUNNING:
+            return task.status.Err or "the nodes reject its tasks"
     if dependencies := find_wait(view, service).reason:
         return f"waits for {dependencies}"
     return ""

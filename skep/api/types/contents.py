@@ -120,8 +120,10 @@ class RotationState(StrEnum):
 class ServiceRotation(Struct, frozen=True, kw_only=True):
     """The progress of one service's update to a new version.
 
-    IsPending: some tasks still use another version, or the update that replaces them has not ended.
-    IsRefused: the service is a declared database whose server refuses the version as a password.
+    IsPending:   some tasks use another version, or the update that replaces them has not ended.
+    IsRefused:   the service is a declared database whose server refuses the version as a password.
+    IsLockedOut: the update has failed, and leaves tasks with a password that their database has
+                 replaced.
     """
 
     Service: str
@@ -129,6 +131,7 @@ class ServiceRotation(Struct, frozen=True, kw_only=True):
     Message: str
     IsPending: bool = False
     IsRefused: bool = False
+    IsLockedOut: bool = False
 
 
 class RotationStatus(Struct, frozen=True, kw_only=True):

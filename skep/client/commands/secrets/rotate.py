@@ -119,23 +119,31 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
         if not args.format:  # keep stdout to one line, which scripts parse
             result = replace(result, Jobs=[], Warnings=[*result.Warnings, *_describe_jobs(result)])
     exit_code = _print_and_wait(api, args, kind, result, outcome)
-    if exit_code == ExitCode.HALTED and not result.Unchanged:
-        return _roll_back_if_refused(api, args, kind, result)
+    if exit_code in (ExitCode.HALTED, ExitCode.FAILED) and not result.Unchanged:
+        return ExitCode.FAILED if _roll_back_password(api, args, kind, result) else exit_code
     return exit_code
 
 
-def _roll_back_if_refused(
+def _roll_back_password(
     api: ApiClient, args: argparse.Namespace, kind: str, rotation: RotateResponse
-) -> ExitCode:
-    """Undo a halted rotation if a database refuses it. Its backups need the valid password."""
+) -> bool:
+    """Undo a failed rotation if a database and its clients disagree; return whether they did."""
     status = api.get(api_path(f"{kind}s", rotation.ID, "rotation"), RotationStatus)
-    names = [service.Service for service in status.Services if service.IsRefused]
-    if not names or not status.IsCurrent:
-        return ExitCode.HALTED
-    print_warning(f"rolling {args.name} back, since {', '.join(names)} refuses the new password")
+    reasons = [reason for reason in map(_explain_disagreement, status.Services) if reason]
+    if not reasons or not status.IsCurrent:
+        return False
+    print_warning(f"rolling {args.name} back, since {', and '.join(reasons)}")
     path = api_path(f"{kind}s", args.name, "rollback")
     watch_rotation(api, args, kind, api.post(path, RotateResponse, body=RollbackRequest()))
-    return ExitCode.FAILED
+    return True
+
+
+def _explain_disagreement(service: ServiceRotation) -> str:
+    if service.IsRefused:
+        return f"{service.Service} refuses the new password"
+    if service.IsLockedOut:
+        return f"{service.Service} still needs the former password"
+    return ""
 
 
 def _add_rollback_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
@@ -308,7 +316,9 @@ def _report_result(
             progress.warn(f"{service.Service} has not taken the version: {service.Message}")
     if states.isdisjoint(_FAILED_STATES):
         return ExitCode.OK
-    if not any(service.IsRefused for service in services):  # its message has the remedy
+    if any(service.IsLockedOut for service in services):
+        progress.warn(f"old tasks cannot log in to the database until {name} is rolled back")
+    elif not any(service.IsRefused for service in services):  # its message has the remedy
         progress.warn(
             "if the new version is the cause, rotate to other content, or go back with "
             f"`skep {kind} rollback {name}`"

@@ -113,9 +113,36 @@ def test_refused_rotation_halts_and_clients_keep_the_valid_password(shop):
     shop.wait(15)
 
     assert (list_keys(shop, "web"), list_states(shop)) == ([b"old"], [R.HALTED] * 2)
+    assert list_locked_out(shop) == []
     shop.call(roll_back_secret_or_config(shop.env, SECRET, "shop_key", 0, SYSTEM))
     shop.wait(70)
     assert (list_keys(shop, "db"), list_states(shop)) == ([b"old"], [R.DONE] * 2)
+
+
+def list_locked_out(shop):
+    status = inspect_rotation(shop.view, SECRET, "shop_key", shop.env.store.now_ns())
+    return [service.Service for service in status.Services if service.IsLockedOut]
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("action", ["pause", "rollback", "continue"])
+def test_client_that_cannot_start_is_locked_out_until_the_secret_is_rolled_back(shop, action):
+    db, web = release(b"old").Services
+    web = replace(web, UpdateConfig=UpdateConfig(Parallelism=1, FailureAction=action))
+    shop.deploy(stack(db, web, key=b"old"))
+    for agent in shop.agents.values():
+        agent.missing_images.add(web.TaskTemplate.ContainerSpec.Image)
+
+    rotate(shop, b"new")
+    assert list_locked_out(shop) == []
+    shop.wait(120)
+
+    assert (list_keys(shop, "db"), list_keys(shop, "web")) == ([b"new"], [b"old"])
+    assert list_locked_out(shop) == ["shop_web"]
+    shop.call(roll_back_secret_or_config(shop.env, SECRET, "shop_key", 0, SYSTEM))
+    shop.wait(60)
+    assert (list_keys(shop, "db"), list_keys(shop, "web")) == ([b"old"], [b"old"])
+    assert (list_locked_out(shop), list_states(shop)) == ([], [R.DONE] * 2)
 
 
 def release_with(kind, variable, key=b"old", count=1, image="v1", **fields):

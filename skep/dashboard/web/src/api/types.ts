@@ -863,6 +863,7 @@ export interface ServiceRotation {
   Message: string;
   IsPending: boolean;
   IsRefused: boolean;
+  IsLockedOut: boolean;
 }
 
 export interface ServiceSpec {

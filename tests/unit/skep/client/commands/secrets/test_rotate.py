@@ -55,6 +55,18 @@ def test_refused_password_is_rolled_back_unless_another_has_followed(is_current,
     assert ("rolling key back" in capsys.readouterr().err) == is_current
 
 
+@pytest.mark.parametrize("state", ["halted", "rolled back"])
+def test_password_is_rolled_back_if_a_client_is_locked_out(state, capsys):
+    _, locked_out = status(state)
+    locked_out["Services"][0]["IsLockedOut"] = True
+    responses = [ROTATED, (200, locked_out), (200, locked_out), ROTATED, status("done")]
+
+    assert run_scripted(responses, "secret", "rotate", "key", __file__) == 1
+    errors = capsys.readouterr().err
+    assert "rolling key back, since web still needs the former password" in errors
+    assert "skep secret rollback" not in errors
+
+
 @pytest.mark.parametrize(("is_pending", "exit_code"), [(True, 3), (False, 0)])
 def test_repeated_rotation_waits_only_for_an_unfinished_rotation(
     is_pending: bool, exit_code: int
