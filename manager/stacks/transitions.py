@@ -16,6 +16,7 @@ from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.backups import cancel_backups
 from manager.stacks.core.cleaning import record_cleaning, start_cleaning_jobs
 from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.first_starts import list_interruptions, list_spared_services
@@ -142,6 +143,8 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
     if revision.state is DeployState.DEPLOYING and before.next_steps != revision.next_steps:
         record_cleaning(tx, before, revision)
         revision = _begin_step(tx, revision)
+    if revision.state in (DeployState.ROLLING_BACK, DeployState.SUPERSEDED):
+        cancel_backups(tx, before)
     if revision.state is DeployState.ROLLING_BACK and before.state is not revision.state:
         revision = _roll_back(tx, revision)
     if not revision.state.is_final:

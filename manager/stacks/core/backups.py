@@ -64,6 +64,15 @@ def start_backups(tx: Transaction, stack: str) -> None:
         start_operation(tx, replace(operation, is_for_deploy=True))
 
 
+def cancel_backups(tx: Transaction, revision: StackRevision) -> None:
+    """Cancel the backups of a deploy that gives up. Their commands may hold a database's locks."""
+    for backup in revision.backups:
+        operation = _find_operation(tx, revision, backup)
+        if operation is not None and operation.is_active and not operation.is_cancelled:
+            notes = [*operation.notes, "its deploy has ended"]
+            tx.volume_operations.update(replace(operation, is_cancelled=True, notes=notes))
+
+
 def _iter_startable(state: State, revision: StackRevision) -> Iterator[VolumeOperation]:
     """Yield the backups that can start. One that the caller stores covers the rest of its set."""
     if all(_find_operation(state, revision, backup) for backup in revision.backups):

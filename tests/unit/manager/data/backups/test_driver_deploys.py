@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from manager.data.status.core.findings import check_data
 from manager.stacks.status import inspect_stack
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployState, ServiceState, StackDefaults
@@ -118,10 +119,26 @@ def test_deploy_takes_its_own_backup_after_one_in_progress(shop):
     assert (shop.deploy(release("v2")), len(shop.restic.snapshots)) == (S.DEPLOYED, 2)
 
 
-def test_rollback_does_not_wait_for_the_backup(shop):
+def start_hanging_backup(shop):
     shop.deploy(release("v1"))
     shop.restic.step_s = 10_000
     shop.start(release("v2"))
     shop.wait(10)
+    shop.restic.step_s = 1
+
+
+def test_rollback_ends_the_backup_without_a_warning(shop):
+    start_hanging_backup(shop)
 
     assert (shop.roll_back(), list_images(shop)) == (S.ROLLED_BACK, ["v1", "v1"])
+
+    shop.wait(10)
+    assert [operation for operation in shop.view.volume_operations if operation.is_active] == []
+    assert [*check_data(shop.view, shop.env.store.now_ns())] == []
+
+
+def test_replacing_deploy_does_not_wait_for_the_earlier_backup(shop):
+    start_hanging_backup(shop)
+
+    assert shop.deploy(release("v3"), Replace=True) is S.DEPLOYED
+    assert (len(shop.restic.snapshots), list_images(shop)) == (1, ["v3", "v3"])
