@@ -16,7 +16,13 @@ from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import Multiplexer, TunnelStream
 from skep.api.errors import Conflict
 from skep.api.previews import PREVIEW_LABEL, read_preview_id
-from skep.api.types.volume_steps import STEP_PATH, RunSwitchover, StepDone, VolumeStep
+from skep.api.types.volume_steps import (
+    STEP_PATH,
+    ListSnapshots,
+    RunSwitchover,
+    StepDone,
+    VolumeStep,
+)
 from skep.process.tasks import cancel, wait_first
 from skep.transport.channel import Channel, Stub
 from tests.stateful.data.steps import Steps
@@ -30,6 +36,7 @@ class Storage:
 
     def __init__(self) -> None:
         self.snapshots = {}
+        self.is_reachable = True
         self.agents: dict[str, DataNode] = {}
 
     def write_everywhere(self) -> None:
@@ -94,10 +101,12 @@ class DataNode:
             raise CommandFailed("the switchover command exited with code 1")
         return StepDone()
 
-    async def _take(self, handler, *arguments):
+    async def _take(self, handler, env, step, progress):
+        if isinstance(step, ListSnapshots) and not self._machine.storage.is_reachable:
+            raise Conflict("the repository does not answer")
         await self._machine.disk.write()
         try:
-            return await handler(*arguments)
+            return await handler(env, step, progress)
         finally:
             self._machine.engine.volumes_changed.notify()
 

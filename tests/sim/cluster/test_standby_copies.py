@@ -222,6 +222,21 @@ async def test_recovery_takes_the_newer_of_copy_and_backup(cluster, interval, us
     assert gallery.photos[: len(backed_up)] == backed_up
 
 
+@pytest.mark.parametrize(("interval", "is_backup_newer"), [("5s", False), ("1h", True)])
+@simulated(1, 2)
+async def test_recovery_needs_the_repository_only_for_a_newer_backup(
+    cluster, interval, is_backup_newer
+):
+    gallery = await install_on_worker(cluster, SHARED | {"skep.standby": interval}, BACKUPS)
+    await operate(cluster, "backups", {"Volumes": [PHOTOS]})
+    gallery.home.storage.is_reachable = False
+
+    group = await recover(cluster, gallery.home)
+
+    explained = ["has writes that its standby copy" in problem for problem in group["Problems"]]
+    assert set(explained) == ({True} if is_backup_newer else set())
+
+
 @simulated(1, 2)
 async def test_recovery_does_not_pass_over_a_newer_copy_on_a_node_that_is_down(cluster):
     gallery = await install_on_worker(cluster, STANDBY, BACKUPS)

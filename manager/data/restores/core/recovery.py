@@ -210,14 +210,15 @@ def _choose_source(
 ) -> tuple[RestoredVolume, MovedCopy | None] | None:
     """Return a volume with its newest data, and the copy that has it. Add messages to `plan`."""
     group, snapshots = request.group, request.snapshots.get(source, ())
+    owner = get_volume_owner(group, source, request.owner)
     if isinstance(snapshots, str):
         problem, snapshots = f"the backups of {source} cannot be listed: {snapshots}", ()
-        has_standby = source in request.standby_offers
-        if not (has_standby and request.use_copies):
-            plan.Problems.append(problem + "; `--from-copies` takes its standby copy" * has_standby)
+        offer = request.standby_offers.get(source)
+        problem += _describe_newer_backup(state, source, owner, offer) if offer else ""
+        if not (offer and request.use_copies):
+            plan.Problems.append(problem + "; `--from-copies` takes its standby copy" * bool(offer))
             return None
         plan.Warnings.append(problem)
-    owner = get_volume_owner(group, source, request.owner)
     stored, warnings, lack = None, list[str](), ""
     try:
         choice = choose_backup(state, request, source, owner, snapshots)
@@ -256,6 +257,15 @@ def _choose_source(
             else f"{lack}; no service mounts it any more"
         )
     return None
+
+
+def _describe_newer_backup(state: State, source: str, owner: str, offer: StandbyOffer) -> str:
+    """Return a clause for a backup that the managers know to be newer than the standby copy."""
+    backup = find_valid_backup(state, find_backup_record(state, source, owner))
+    if backup is None or backup.time_ns <= offer.source.time_ns:
+        return ""
+    backup_time, copy_time = map(format_whole_seconds, (backup.time_ns, offer.source.time_ns))
+    return f"; its backup of {backup_time} has writes that its standby copy of {copy_time} lacks"
 
 
 def _can_stay_behind(group: DataGroup) -> bool:
