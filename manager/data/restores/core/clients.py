@@ -10,20 +10,27 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.service import Service
 from manager.state.queries.task_state import counts_as_running
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 
 
 def iter_client_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Iterator[str]:
     """Name the other services of a restored database's stack, since any may be its client."""
     stacks = {v.owner for v in restore.volumes if v.owner and _replaces_database(v, group)}
     services = (service for stack in stacks for service in tx.services.by(owner=stack))
-    names = {service.spec.Name for service in services if _may_cache_rows(tx, service)}
-    if clients := sorted(names - {slot.name for slot in group.slots}):
+    specs = {s.spec.Name: s.spec for s in services if _may_cache_rows(tx, s)}
+    if clients := sorted(specs.keys() - {slot.name for slot in group.slots}):
         target = f"SERVICE` for each client among {', '.join(clients)}"
         yield (
             "the restore does not restart the database's clients, which can fail on cached data: "
             "afterwards, run `docker service update --force "
             + (target if clients[1:] else f"{clients[0]}`")
         )
+    for name in clients:
+        if ROLLOUT_STRATEGY.read(specs[name].Labels) is not Strategy.ROLLING:
+            yield (
+                f"{name} restarts in a rollout, and keeps its old tasks until that ends: at each "
+                f"pause, run `skep rollout promote {name}`"
+            )
 
 
 def _replaces_database(volume: RestoredVolume, group: DataGroup) -> bool:

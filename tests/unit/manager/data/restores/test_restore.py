@@ -226,6 +226,17 @@ def test_restore_of_a_database_names_its_running_clients(world, target, is_warne
     assert [text for text in plan.Warnings if "clients" in text] == [warning] * is_warned
 
 
+def test_restore_says_which_client_restarts_in_a_rollout(world) -> None:
+    world.back_up("shop_pg")
+    web = app("web", labels={"skep.rollout.strategy": "canary"})
+    world.run(app("db", volume("shop_pg", "/var/lib/mysql")), web, app("worker"))
+
+    plan = world.start_restore("shop_pg", Replace=True, DryRun=True)
+
+    [warning] = [text for text in plan.Warnings if "rollout" in text]
+    assert warning.endswith("run `skep rollout promote shop_web`")
+
+
 def test_password_that_the_recipe_sets_gets_no_warning(world) -> None:
     world.back_up("shop_pg")
     for name in ("root", "other"):
