@@ -184,10 +184,11 @@ class RecentChanges:
             yield _Change(_ROTATION, time_ns, text, service, deploy)
         if view.tasks.count(service=service.id) > _MAX_TASKS:
             return  # one node or task rarely matters to so large a service
-        tasks = view.tasks.by(service=service.id)
+        tasks, waits_for_data = view.tasks.by(service=service.id), self._waits_for_data(service)
         for task in tasks:
             if (node := view.nodes.get(task.node_id)) is not None:
-                for time_ns, event in _iter_node_events(node, task):
+                is_home = waits_for_data and _is_still_missing(task, node, tasks)
+                for time_ns, event in _iter_node_events(node, task, is_home=is_home):
                     text = f"the {event} of node {node.display_name}, which ran {task.slot_name}"
                     is_ongoing = event == "loss" and _is_still_missing(task, node, tasks)
                     yield _Change(
@@ -280,8 +281,11 @@ def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, Caus
                 yield record.created_ns, record.cause, text
 
 
-def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:
-    """Yield the events of a node that have affected one of its tasks."""
+def _iter_node_events(node: Node, task: Task, *, is_home: bool) -> Iterator[tuple[int, str]]:
+    """Yield the events of a node that have affected one of its tasks.
+
+    is_home:  the task's successor waits for the node, so events after the task's end count too.
+    """
     if task.reasons & {TaskReason.NODE_RESTARTED, TaskReason.STOPPED_WITH_NODE}:
         yield task.ended_ns, "restart"
     if has_disk_fault(node):  # a task may fail before the node's probe does
@@ -291,7 +295,8 @@ def _iter_node_events(node: Node, task: Task) -> Iterator[tuple[int, str]]:
     events = [(loss_ns, "loss")] if (loss_ns := get_loss_ns(node)) else []
     events += [(node.drain.started_ns, "drain")] if node.drain else []
     for time_ns, event in events:
-        if task.meta.created_ns <= time_ns and (not task.ended_ns or task.ended_ns >= time_ns):
+        had_ended = 0 < task.ended_ns < time_ns
+        if task.meta.created_ns <= time_ns and (is_home or not had_ended):
             yield time_ns, event
 
 

@@ -174,6 +174,18 @@ async def lose_database(shop, task_id="t2", **replacement):
 LOSS = "the loss of node host-w2, which ran db.1"
 
 
+async def test_lost_home_explains_a_database_that_had_stopped_before(shop):
+    await update(shop, "web")
+    shop.wait(120)
+    await shop.end(shop.view.tasks.require("t2"), "")
+    shop.wait(20)
+    waiting = TaskStatus(State=TaskState.PENDING, Err="waits for the volume rows on host-w2")
+
+    await lose_database(shop, node_id="", running_ns=0, status=waiting)
+
+    assert describe(shop, -20) == f"{LOSS}, at about the same time"
+
+
 @pytest.mark.parametrize("is_replaced", [True, False])
 async def test_loss_of_a_task_is_not_dated_by_an_earlier_crash(shop, is_replaced):
     await update(shop, "db")
