@@ -262,6 +262,7 @@ class ContainerTracker:
         task = asyncio.get_running_loop().create_task(_log_failure(work, name), name=name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: work.close())  # a task may be cancelled before it starts
         return task
 
     async def drain(self, prefix: str, timeout_s: float) -> None:
