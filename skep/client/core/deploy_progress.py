@@ -115,8 +115,8 @@ class DeployTracker:
 def _explain_slow_step(row: ServiceRow, step: str) -> str:
     if ": baking" in row.detail:
         return (
-            f"{row.name}: keeps its old tasks for {ROLLOUT_BAKE.name} ({ROLLOUT_BAKE.default} by "
-            f"default): `skep rollout complete {row.name}` stops them now"
+            f"{row.name}: keeps its old tasks for {ROLLOUT_BAKE.name}: "
+            f"`skep rollout complete {row.name}` stops them now"
         )
     return (
         f"{row.name}: {step} waits for its tasks, its time, or enough requests: "

@@ -69,7 +69,7 @@ def test_long_bake_is_explained_with_the_command_that_ends_it() -> None:
 
     assert log((0, *baking), (44, *baking), (45, *baking), (120, *baking)) == [
         "[0:00] web: rolling out at step 2/2 (100 %)",
-        "[0:45] web: keeps its old tasks for skep.rollout.bake (10m by default): "
+        "[0:45] web: keeps its old tasks for skep.rollout.bake: "
         "`skep rollout complete web` stops them now",
     ]
 
