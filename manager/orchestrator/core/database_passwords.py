@@ -73,7 +73,7 @@ def describe_awaited_password(state: View | Transaction, client: Service) -> str
     return ""
 
 
-def is_locked_out(state: View, client: TaskSpec) -> bool:
+def is_locked_out(state: View | Transaction, client: TaskSpec) -> bool:
     """Return whether a database has replaced the password that a client's task has."""
     state = state.unfiltered
     for database in _iter_databases(state, client):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from manager.orchestrator.core.database_passwords import is_locked_out
 from manager.rollouts.core.failures import died_with_node
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -33,10 +34,13 @@ def find_outage_end_ns(
     """Return since when the stack's services other than `service` have all been available.
 
     The result is `now_ns` during an outage. Outages that began before the deploy do not count, nor
-    do crash loops: either would excuse every failure.
+    do crash loops: either would excuse every failure. In a watch period, the gap in which a rotated
+    password locks any service out of its database counts too.
     """
     start_ns, ends_ns = revision.meta.created_ns, [0]
     for other in list_services(view, revision.stack):
+        if revision.is_watched and other.job is None:
+            ends_ns.append(_find_lockout_end_ns(view, other, now_ns))
         tasks = view.tasks.by(service=other.id) if other.id != service.id else []
         if not tasks or _keeps_exiting(tasks, start_ns):
             continue
@@ -58,6 +62,14 @@ def find_disruption_end_ns(
     nodes = filter(None, map(view.nodes.get, {task.node_id for task in tasks}))
     available_ns = _find_available_ns(view, tasks, revision.meta.created_ns, now_ns)
     return max([available_ns, *(node.meta.updated_ns for node in nodes)])
+
+
+def _find_lockout_end_ns(view: View | Transaction, service: Service, now_ns: int) -> int:
+    """Return until when a task has run with a password that its database has replaced."""
+    tasks = [task for task in view.tasks.by(service=service.id) if task.running_ns]
+    specs = {task.spec_version: task.spec for task in tasks}
+    versions = {version for version, spec in specs.items() if is_locked_out(view, spec)}
+    return max((t.ended_ns or now_ns for t in tasks if t.spec_version in versions), default=0)
 
 
 def _keeps_exiting(tasks: Sequence[Task], start_ns: int) -> bool:

@@ -21,6 +21,7 @@ from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, stack
+from tests.unit.manager.stacks.test_watch import WATCHED, report_errors
 
 FOLDER = "/var/lib/postgresql/data"
 ROWS = volume("rows", FOLDER)
@@ -143,6 +144,25 @@ def test_client_that_cannot_start_is_locked_out_until_the_secret_is_rolled_back(
     shop.wait(60)
     assert (list_keys(shop, "db"), list_keys(shop, "web")) == ([b"old"], [b"old"])
     assert (list_locked_out(shop), list_states(shop)) == ([], [R.DONE] * 2)
+
+
+@pytest.mark.parametrize(("later_errors_s", "state"), [(0, S.DEPLOYED), (40, S.ROLLED_BACK)])
+def test_gap_of_a_rotation_does_not_count_against_a_watched_release(shop, later_errors_s, state):
+    for image in ("v1", "v2"):
+        db, web = release(b"old", client_labels=WATCHED, Image=image).Services
+        web = replace(web, UpdateConfig=UpdateConfig(Parallelism=1, Order="start-first"))
+        shop.deploy(stack(db, web, key=b"old"))
+    for agent in shop.agents.values():
+        agent.start_times_s["v2"] = 40
+    started_ns = shop.clock.now_ns()
+
+    rotate(shop, b"new")
+    while list_keys(shop, "web") != [b"new"]:
+        report_errors(shop, 1, started_ns=started_ns)
+    report_errors(shop, later_errors_s, started_ns=started_ns)
+    shop.wait(100)
+
+    assert shop.revision.State is state
 
 
 def release_with(kind, variable, key=b"old", count=1, image="v1", **fields):
