@@ -10,7 +10,6 @@ from manager.autoscale.status import AutoscaleEnv
 from manager.health.core.reports import HealthReports
 from manager.images.tracker import ImageTracker
 from manager.reporting.stats_store import StatsStore
-from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.env import RolloutsEnv
 from manager.wireguard.operations import WireGuardEnv
 
@@ -22,4 +21,3 @@ class MonitoringEnv(RolloutsEnv, AutoscaleEnv, OidcEnv, WireGuardEnv):
     health: Callable[[], HealthReports | None] = lambda: None
     image_tracker: Callable[[], ImageTracker | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
-    traffic_verdicts: Callable[[], TrafficVerdicts | None] = lambda: None

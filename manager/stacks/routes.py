@@ -14,7 +14,13 @@ from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import plan_rollback, roll_back_stack
 from manager.stacks.service_rollback import plan_service_rollback
-from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
+from manager.stacks.status import (
+    compare_stack_revisions,
+    list_failing_services,
+    list_history,
+    list_stacks,
+    report_stack,
+)
 from manager.tasks.index_cache import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.compatibility import limit_level_for_client
@@ -25,6 +31,7 @@ from skep.api.http.principals import get_principal, get_rights
 from skep.api.types.revisions import RevisionDiff, ServiceRollbackPlan
 from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
 from skep.api.types.stacks import (
+    FailingService,
     StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
@@ -78,6 +85,12 @@ async def get_stack_settings(name: str, env: Env, request: Request) -> JsonRespo
     return JsonResponse(
         _limit_defaults(request, get_settings(await env.store.read_current(), name))
     )
+
+
+@router.get("/stacks/{name}/errors", openapi_extra=describe(list[FailingService]))
+async def get_stack_errors(name: str, env: Env) -> JsonResponse:
+    """List a stack's services whose requests are failing."""
+    return JsonResponse(list_failing_services(env, name))
 
 
 @router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))

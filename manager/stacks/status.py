@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from manager.raft.proposals import NotLeader
+from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.services.core.spec_diff import diff_revisions
 from manager.services.queries import compute_service_status
@@ -18,6 +20,7 @@ from manager.stacks.core.outages import is_down
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.readiness import describe_unproven
 from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.core.watch import find_ongoing_errors
 from manager.stacks.environment_status import render_environment
 from manager.state.core.query import View
 from manager.state.objects.service import Service
@@ -32,6 +35,7 @@ from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     DeployPhase,
     DeployState,
+    FailingService,
     ServiceState,
     StackDefaults,
     StackHistoryEntry,
@@ -122,6 +126,18 @@ def _mark_outages(
     }
     services = [replace(s, IsDown=True) if s.Name in down else s for s in status.Services]
     return replace(status, Services=services)
+
+
+def list_failing_services(env: RolloutsEnv, stack: str) -> list[FailingService]:
+    """Return a stack's services whose requests are failing. Errors: NotLeader."""
+    if (verdicts := env.traffic_verdicts()) is None:
+        raise NotLeader
+    now_ns = env.store.now_ns()
+    return [
+        FailingService(Name=service.spec.Name, Message=problem.message)
+        for service in list_services(env.store.view(), stack)
+        if (problem := find_ongoing_errors(verdicts.problems, service, now_ns))
+    ]
 
 
 def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:

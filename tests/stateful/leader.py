@@ -113,6 +113,7 @@ class Leader(SmallCluster):
         self.env = replace(
             self.env,
             rollout_collector=lambda: term.get(RolloutCollector),
+            traffic_verdicts=lambda: self.verdicts,
             scaling_evaluations=lambda: term.get(AutoscaleLoop).evaluations,
             renew_one_off=lambda: term.get(OneOffLoop).renew,
             secret_clients=lambda: term.get(SecretClients).by_source,

@@ -139,10 +139,18 @@ def judge_watch(
     if now_ns < watch.ends_ns + (DOUBT_NS if has_doubt else 0):
         return WatchVerdict(WatchState.WATCHING)
     for name, service in judged.items():
-        if (problem := _find_errors(problems, service)) and _is_ongoing(problem, now_ns):
+        if problem := find_ongoing_errors(problems, service, now_ns):
             reason = f"service {name} is failing, perhaps not because of this release"
             return WatchVerdict(WatchState.CANCELLED, f"{reason}: {problem.message}")
     return WatchVerdict(WatchState.PASSED)
+
+
+def find_ongoing_errors(
+    problems: TrafficProblems, service: Service, now_ns: int
+) -> TrafficProblem | None:
+    """Return a service's raised error rate, unless its requests have stopped failing."""
+    problem = _find_errors(problems, service)
+    return problem if problem and _is_ongoing(problem, now_ns) else None
 
 
 def with_earlier_errors(

@@ -376,6 +376,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed"),
     },
     "skep.api.types.stacks": {
+        "FailingService": classify("Name", Message=MESSAGE),
         "StackSettings": classify("DeployedCommit"),
         "StackProject": classify("Dialect Directory Folders"),
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),

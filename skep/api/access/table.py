@@ -229,6 +229,7 @@ SKEP_OPERATIONS: Final = (
     Operation("StackLogs", "GET /stacks/{name}/logs", "logs", "stack", MANAGER, STREAM, level=TARGET),
     Operation("StackHistory", "GET /stacks/{name}/revisions", "inspect", "stack", MANAGER, level=TARGET),
     Operation("StackSettings", "GET /stacks/{name}/settings", "inspect", "stack", LEADER, level=TARGET),
+    Operation("StackErrors", "GET /stacks/{name}/errors", "inspect", "stack", LEADER, level=TARGET),
     Operation("StackDiff", "GET /stacks/{name}/diff", "inspect", "stack", MANAGER, level=TARGET),
     # A plan reveals whether a secret matches the data sent, so it needs the same right as a deploy.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, level=TARGET, since=_STACKS),

@@ -44,6 +44,11 @@ UNCHANGED_OUTAGES: Final = _stack_default(
     "exits with 0",
     "exits with 1, unless it has `--detach`; its changes stay",
 )
+FAILING_REQUESTS: Final = _stack_default(
+    "a deploy or the wait for one, if a service's requests keep failing at its end",
+    "exits with 0",
+    "exits with 1, unless it has `--detach`",
+)
 RENAMED_SERVERS: Final = _stack_default(
     "a new service with the port or host name of a service that `--prune` removes",
     "is refused",

@@ -445,6 +445,13 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     IsDown: bool | UnsetType = UNSET
 
 
+class FailingService(Struct, frozen=True, kw_only=True):
+    """A service whose requests are failing. Message has the figures."""
+
+    Name: str
+    Message: str
+
+
 class StackStatus(Struct, frozen=True, kw_only=True):
     """A stack. Revision is null if only `docker stack deploy` has deployed it.
 

@@ -7,13 +7,16 @@ import re
 import time
 from collections.abc import Sequence
 from functools import partial
+from typing import NamedTuple
 
 from skep.api.behavior_changes.v0_4 import DEPLOY_LOG
+from skep.api.behavior_changes.v0_5 import FAILING_REQUESTS
 from skep.api.errors import NotFound
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.stacks import (
     ROLLBACK_SUMMARY,
     DeployState,
+    FailingService,
     ServiceState,
     StackHistoryEntry,
     StackServiceStatus,
@@ -34,8 +37,9 @@ from skep.client.waiting import add_timeout_flag, wait
 
 WAIT_HELP = (
     "Exit codes of the wait: 0: deployed, or paused at a gate with --until-paused; 1: refused, "
-    "rolled back, superseded, or a service is down; 3: a rollout was paused by a failure or by "
-    "missing data; 4: timed out, while the deploy continues; 5: no response from the daemon."
+    "rolled back, superseded, or a service is down or fails its requests; 3: a rollout was paused "
+    "by a failure or by missing data; 4: timed out, while the deploy continues; 5: no response "
+    "from the daemon."
 )
 _RECOVERY_TIMEOUT_S = 30.0
 _PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
@@ -83,6 +87,13 @@ def watch_deploy(
         for warning in watch.warnings:
             print_error(warning)
     return exit_code
+
+
+class _Outage(NamedTuple):
+    """Why a deploy that has ended is no success yet: the final lines, and the one until then."""
+
+    result: str
+    hint: str
 
 
 class _DeployWatch:
@@ -133,12 +144,9 @@ class _DeployWatch:
         ]
         summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
-        down = ", ".join(service.Name for service in status.Services if service.IsDown)
-        # A rollback that has worked must not fail, since its retry would go further back.
-        if exit_code is ExitCode.OK and down and not revision.Summary.startswith(ROLLBACK_SUMMARY):
-            outage = f"No task of {down} is healthy: `skep status` shows the cause."
-            self.result = [*summary, f"{outage} This revision is not rolled back.", *hints]
-            hints = [f"Waiting for a healthy task of {down}."]
+        if exit_code is ExitCode.OK and (outage := self._find_outage(status, revision)):
+            self.result = [*summary, outage.result, *hints]
+            hints = [outage.hint]
             exit_code = None if self._may_recover() else ExitCode.FAILED
         elif exit_code is not None:
             self.result = [*summary, *hints]
@@ -153,6 +161,31 @@ class _DeployWatch:
         is_idle = exit_code is None and revision.State in (DeployState.PAUSED, DeployState.DEPLOYED)
         self._show(progress, status, revision.State, headlines, hints if is_idle else [])
         return exit_code
+
+    def _find_outage(self, status: StackStatus, revision: StackHistoryEntry) -> _Outage | None:
+        # A rollback that has worked must not fail, since its retry would go further back.
+        if revision.Summary.startswith(ROLLBACK_SUMMARY):
+            return None
+        if down := ", ".join(service.Name for service in status.Services if service.IsDown):
+            return _Outage(
+                f"No task of {down} is healthy: `skep status` shows the cause. This revision is "
+                "not rolled back.",
+                f"Waiting for a healthy task of {down}.",
+            )
+        is_deployed = revision.State is DeployState.DEPLOYED
+        if is_deployed and (failing := self._list_failing_services(status)):
+            names = ", ".join(service.Name for service in failing)
+            figures = "".join(f"{service.Name}: {service.Message}\n" for service in failing)
+            return _Outage(
+                f"{figures}Requests to {names} are failing: `skep status` shows the cause.",
+                f"Waiting for requests to {names} to succeed.",
+            )
+        return None
+
+    def _list_failing_services(self, status: StackStatus) -> list[FailingService]:
+        if not status.Defaults.includes(FAILING_REQUESTS):
+            return []
+        return self._api.get(api_path("stacks", self._stack, "errors"), list[FailingService])
 
     def _complete_result(
         self, status: StackStatus, revision: StackHistoryEntry, exit_code: ExitCode

@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 from skep.client import waiting
+from skep.process.times import SECOND_NS
 from tests.unit.manager.stacks.harness import CANARY
+from tests.unit.manager.stacks.test_watch import report_errors
 
 pytestmark = pytest.mark.slow
 
@@ -40,6 +42,26 @@ def test_deploy_waits_for_an_unchanged_service_that_restarts(project, shop):
     deploy(project, "v2")
 
     assert "0/1" not in project.skep("stack status shop")
+
+
+@pytest.mark.parametrize(
+    ("defaults", "failing_s", "exit_code"), [("0.5.0", 600, 1), ("0.5.0", 20, 0), ("0.4.0", 600, 0)]
+)
+def test_requests_that_keep_failing(project, shop, monkeypatch, defaults, failing_s, exit_code):
+    deploy(project, "v1", f"--defaults {defaults}")
+    started_ns = shop.clock.now_ns()
+
+    def fail_requests(_seconds):
+        if shop.clock.now_ns() < started_ns + failing_s * SECOND_NS:
+            report_errors(shop, 1, started_ns=started_ns)
+        shop.wait(1)
+
+    monkeypatch.setattr(waiting.time, "sleep", fail_requests)
+
+    output = deploy(project, "v2", exit_code=exit_code)
+
+    assert ("shop_web: 20 % of requests fail" in output) == bool(exit_code)
+    assert shop.revision.State == "deployed"
 
 
 def break_worker(shop):
