@@ -20,6 +20,7 @@ from manager.data.restores.core.snapshots import (
     SnapshotChoice,
     StoredSnapshot,
     choose_snapshot,
+    explain_newer_left_behind,
 )
 from manager.data.restores.core.standby import (
     StandbyOffer,
@@ -344,9 +345,9 @@ def choose_backup(
     except NoSuchSnapshot:
         outdated = choose(snapshots)
     if request.use_copies is not False:
-        raise NoSuchSnapshot(
-            f"{reason}: `skep node recover {request.node_name} --from-backups` takes that backup"
-        )
+        newer = explain_newer_left_behind(state, snapshots, outdated.stored)
+        remedy = f"`skep node recover {request.node_name} --from-backups` takes that backup"
+        raise NoSuchSnapshot("; ".join([f"{reason}: {remedy}", *newer]))
     return replace(outdated, warnings=[reason, *outdated.warnings])
 
 

@@ -246,6 +246,8 @@ def choose_snapshot(
         if candidates[-1].missing:
             warnings.append(f"{_describe_gap(candidates[-1])}, and was skipped")
         warnings += _compare_with_record(state, request, snapshots, chosen)
+        if not request.Cluster:
+            warnings += explain_newer_left_behind(state, _select_until(request, snapshots), chosen)
         newest = snapshots[-1]
         is_twin = newest.origin and newest.snapshot.ClusterID == chosen.snapshot.ClusterID
         if is_twin and not (request.At or request.Cluster):
@@ -259,6 +261,27 @@ def choose_snapshot(
     if chosen.origin:
         warnings.append(f"another cluster has taken the snapshot {chosen.short_id}")
     return SnapshotChoice(chosen, warnings)
+
+
+def explain_newer_left_behind(
+    state: State, snapshots: Sequence[StoredSnapshot], chosen: StoredSnapshot
+) -> list[str]:
+    """Return a warning if a former scope of the stack has a newer snapshot than the chosen one."""
+    volume, stack = chosen.volume_id
+    newer = [
+        stored
+        for stored in snapshots
+        if stored.volume_id == chosen.volume_id and stored.time_ns > chosen.time_ns
+        if not stored.origin and not is_of_earlier_stack(state, stored.snapshot)
+        if not is_snapshot_of(state, stored.snapshot, stack)
+    ]
+    if not newer:
+        return []
+    newest = max(newer, key=lambda stored: stored.time_ns)
+    return [
+        f"the newer snapshot {newest.short_id} is skipped, since some of "
+        + _explain_former_scope(state, volume, stack)
+    ]
 
 
 def _compare_with_record(

@@ -139,6 +139,22 @@ def test_even_an_administrator_restores_for_the_new_scope_only_after_a_handover(
     assert find_backup_record(shop.view, "rows", "shop").last_good.snapshot_id == shop.first
 
 
+@pytest.mark.parametrize(("user", "is_warned"), [("root", True), ("shop", False)])
+def test_restore_names_the_newer_snapshot_of_a_former_scope_to_who_may_see_it(
+    shop, user, is_warned
+):
+    shop.set_scopes(shop="cart", news="shop")
+    second = shop.take()
+    shop.set_scopes(shop="shop", news="news")
+    request = VolumeRestoreRequest(Volume="rows", Replace=True, DryRun=True)
+
+    plan = shop.call(restore_volume(shop.env_of(user), shop.leader.tunnels.open, request))
+
+    assert shop.first == plan.Volumes[0].Snapshot.ID
+    named = [text for text in plan.Warnings if second[:8] in text and "hand-over rows" in text]
+    assert len(named) == is_warned
+
+
 def test_handover_covers_no_later_snapshot(shop):
     shop.set_scopes(shop="shop", news="news")
     shop.hand_over("news", Volume="rows")
