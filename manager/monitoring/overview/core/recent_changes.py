@@ -121,6 +121,7 @@ class RecentChanges:
             if change.service.id != service.id and change.kind is not _CREATION
         ]
         if self._waits_for_data(service):  # its node may have left, and so have no events
+            own = [change for change in own if change.kind is not _ROTATION]
             others = [change for change in others if change.kind is _NODE]
         changes = [change for change in (*own, *others) if not (is_local and change.kind is _NODE)]
         changes += [

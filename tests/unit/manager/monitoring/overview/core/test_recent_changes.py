@@ -174,6 +174,15 @@ async def lose_database(shop, task_id="t2", **replacement):
 LOSS = "the loss of node host-w2, which ran db.1"
 
 
+async def test_rotation_does_not_explain_a_wait_for_data(shop):
+    await rotate(shop)
+    waiting = TaskStatus(State=TaskState.PENDING, Err="waits for the volume rows on host-w2")
+
+    await shop.put(replace(shop.view.tasks.require("t1"), status=waiting))
+
+    assert describe(shop) == ""
+
+
 async def test_lost_home_explains_a_database_that_had_stopped_before(shop):
     await update(shop, "web")
     shop.wait(120)
