@@ -16,7 +16,7 @@ from manager.stacks.rollback import plan_rollback, roll_back_stack
 from manager.stacks.service_rollback import plan_service_rollback
 from manager.stacks.status import (
     compare_stack_revisions,
-    list_failing_services,
+    inspect_errors,
     list_history,
     list_stacks,
     report_stack,
@@ -31,10 +31,10 @@ from skep.api.http.principals import get_principal, get_rights
 from skep.api.types.revisions import RevisionDiff, ServiceRollbackPlan
 from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
 from skep.api.types.stacks import (
-    FailingService,
     StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
+    StackErrors,
     StackHistoryEntry,
     StackPlan,
     StackRollbackPlan,
@@ -87,10 +87,10 @@ async def get_stack_settings(name: str, env: Env, request: Request) -> JsonRespo
     )
 
 
-@router.get("/stacks/{name}/errors", openapi_extra=describe(list[FailingService]))
+@router.get("/stacks/{name}/errors", openapi_extra=describe(StackErrors))
 async def get_stack_errors(name: str, env: Env) -> JsonResponse:
     """List a stack's services whose requests are failing."""
-    return JsonResponse(list_failing_services(env, name))
+    return JsonResponse(inspect_errors(env, name))
 
 
 @router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))

@@ -19,8 +19,8 @@ from manager.stacks.core.machine import advance
 from manager.stacks.core.outages import is_down
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.readiness import describe_unproven
+from manager.stacks.core.request_errors import assess_requests
 from manager.stacks.core.service_progress import ServiceProgress
-from manager.stacks.core.watch import find_ongoing_errors
 from manager.stacks.environment_status import render_environment
 from manager.state.core.query import View
 from manager.state.objects.service import Service
@@ -35,9 +35,9 @@ from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     DeployPhase,
     DeployState,
-    FailingService,
     ServiceState,
     StackDefaults,
+    StackErrors,
     StackHistoryEntry,
     StackServiceStatus,
     StackStatus,
@@ -128,16 +128,11 @@ def _mark_outages(
     return replace(status, Services=services)
 
 
-def list_failing_services(env: RolloutsEnv, stack: str) -> list[FailingService]:
+def inspect_errors(env: RolloutsEnv, stack: str) -> StackErrors:
     """Return a stack's services whose requests are failing. Errors: NotLeader."""
     if (verdicts := env.traffic_verdicts()) is None:
         raise NotLeader
-    now_ns = env.store.now_ns()
-    return [
-        FailingService(Name=service.spec.Name, Message=problem.message)
-        for service in list_services(env.store.view(), stack)
-        if (problem := find_ongoing_errors(verdicts.problems, service, now_ns))
-    ]
+    return assess_requests(env.store.view(), stack, verdicts, env.store.now_ns())
 
 
 def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:

@@ -452,6 +452,16 @@ class FailingService(Struct, frozen=True, kw_only=True):
     Message: str
 
 
+class StackErrors(Struct, frozen=True, kw_only=True):
+    """The services of a stack whose requests are failing.
+
+    IsUndecided:  a job of the last deploy has only just ended, so errors may not show yet.
+    """
+
+    Services: list[FailingService]
+    IsUndecided: bool = False
+
+
 class StackStatus(Struct, frozen=True, kw_only=True):
     """A stack. Revision is null if only `docker stack deploy` has deployed it.
 

@@ -16,8 +16,8 @@ from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.stacks import (
     ROLLBACK_SUMMARY,
     DeployState,
-    FailingService,
     ServiceState,
+    StackErrors,
     StackHistoryEntry,
     StackServiceStatus,
     StackStatus,
@@ -90,9 +90,13 @@ def watch_deploy(
 
 
 class _Outage(NamedTuple):
-    """Why a deploy that has ended is no success yet: the final lines, and the one until then."""
+    """Why a deploy that has ended is no success yet.
 
-    result: str
+    result:  the lines to print if it lasts; empty while the managers are undecided.
+    hint:    the line to show until then.
+    """
+
+    result: list[str]
     hint: str
 
 
@@ -145,9 +149,9 @@ class _DeployWatch:
         summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is ExitCode.OK and (outage := self._find_outage(status, revision)):
-            self.result = [*summary, outage.result, *hints]
+            self.result = [*summary, *outage.result, *hints]
             hints = [outage.hint]
-            exit_code = None if self._may_recover() else ExitCode.FAILED
+            exit_code = None if not outage.result or self._may_recover() else ExitCode.FAILED
         elif exit_code is not None:
             self.result = [*summary, *hints]
             self._complete_result(status, revision, exit_code)
@@ -167,25 +171,15 @@ class _DeployWatch:
         if revision.Summary.startswith(ROLLBACK_SUMMARY):
             return None
         if down := ", ".join(service.Name for service in status.Services if service.IsDown):
+            outage = f"No task of {down} is healthy: `skep status` shows the cause."
             return _Outage(
-                f"No task of {down} is healthy: `skep status` shows the cause. This revision is "
-                "not rolled back.",
+                [f"{outage} This revision is not rolled back."],
                 f"Waiting for a healthy task of {down}.",
             )
-        is_deployed = revision.State is DeployState.DEPLOYED
-        if is_deployed and (failing := self._list_failing_services(status)):
-            names = ", ".join(service.Name for service in failing)
-            figures = "".join(f"{service.Name}: {service.Message}\n" for service in failing)
-            return _Outage(
-                f"{figures}Requests to {names} are failing: `skep status` shows the cause.",
-                f"Waiting for requests to {names} to succeed.",
-            )
+        if revision.State is DeployState.DEPLOYED and status.Defaults.includes(FAILING_REQUESTS):
+            errors = self._api.get(api_path("stacks", self._stack, "errors"), StackErrors)
+            return _describe_errors(errors)
         return None
-
-    def _list_failing_services(self, status: StackStatus) -> list[FailingService]:
-        if not status.Defaults.includes(FAILING_REQUESTS):
-            return []
-        return self._api.get(api_path("stacks", self._stack, "errors"), list[FailingService])
 
     def _complete_result(
         self, status: StackStatus, revision: StackHistoryEntry, exit_code: ExitCode
@@ -257,6 +251,16 @@ class _DeployWatch:
         if any(service.State is ServiceState.HALTED for service in status.Services):
             return ExitCode.HALTED
         return ExitCode.OK if state is DeployState.PAUSED and self._until_paused else None
+
+
+def _describe_errors(errors: StackErrors) -> _Outage | None:
+    if names := ", ".join(service.Name for service in errors.Services):
+        figures = [f"{service.Name}: {service.Message}" for service in errors.Services]
+        return _Outage(
+            [*figures, f"Requests to {names} are failing: `skep status` shows the cause."],
+            f"Waiting for requests to {names} to succeed.",
+        )
+    return _Outage([], "Checking the requests after the jobs.") if errors.IsUndecided else None
 
 
 def _format_progress(service: StackServiceStatus) -> str:

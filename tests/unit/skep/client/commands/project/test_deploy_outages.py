@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from manager.reporting.traffic_verdicts import ERROR_RATE
 from skep.client import waiting
 from skep.process.times import SECOND_NS
 from tests.unit.manager.stacks.harness import CANARY
@@ -62,6 +63,32 @@ def test_requests_that_keep_failing(project, shop, monkeypatch, defaults, failin
 
     assert ("shop_web: 20 % of requests fail" in output) == bool(exit_code)
     assert shop.revision.State == "deployed"
+
+
+@pytest.mark.parametrize(
+    ("has_traffic", "is_broken"), [(True, True), (True, False), (False, False)]
+)
+def test_deploy_waits_for_errors_after_its_job(project, shop, monkeypatch, has_traffic, is_broken):
+    def deploy_job(image, exit_code=0):
+        migrate = {"image": image, "deploy": {"mode": "replicated-job"}}
+        services = {"web": {"image": "web"}, "migrate": migrate}
+        Path("compose.yaml").write_text(json.dumps({"services": services}))
+        return project.skep("deploy --resolve-image=never", exit_code)
+
+    def notice_errors_late(_seconds):
+        if is_broken and shop.clock.now_ns() > started_ns + 15 * SECOND_NS:
+            report_errors(shop, 1, started_ns=started_ns)
+        shop.wait(1)
+
+    deploy_job("v1")
+    if has_traffic:
+        shop.leader.verdicts.put(shop.get("web").id, [], frozenset({ERROR_RATE}))
+    started_ns = shop.clock.now_ns()
+    monkeypatch.setattr(waiting.time, "sleep", notice_errors_late)
+
+    output = deploy_job("v2", exit_code=int(is_broken))
+
+    assert ("Checking the requests after the jobs." in output) == has_traffic
 
 
 def break_worker(shop):
