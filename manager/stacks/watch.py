@@ -13,6 +13,7 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.core.hazards.failed_credentials import describe_kept_credentials
 from manager.stacks.core.kept_credentials import with_deployed_secrets
 from manager.stacks.core.machine import fail
+from manager.stacks.core.started_jobs import describe_completed_jobs
 from manager.stacks.core.watch import WatchVerdict, end_watch
 from manager.stacks.credentials import keep_credentials
 from manager.stacks.transitions import store_revision, undo_deploy, with_rollback
@@ -58,6 +59,7 @@ def _roll_back(tx: Transaction, revision: StackRevision, reason: str) -> str:
     elapsed = f"{elapsed_s} s" if elapsed_s < 120 else f"{elapsed_s // 60} min"
     if revision.defaults.includes(KEPT_VARIABLES):
         reason = "; ".join(filter(None, (reason, describe_kept_credentials(tx, revision))))
+    reason = "; ".join([reason, *describe_completed_jobs(tx, revision)])
     failed = fail(revision, f"{elapsed} after its deploy: {reason}", tx.now_ns)
     failed = _keep_later_changes(tx, replace(failed, step=None))
     with tx.savepoint():

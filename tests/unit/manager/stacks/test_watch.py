@@ -395,6 +395,7 @@ def test_rollback_runs_no_migration(shop: Shop) -> None:
 
     assert (shop.settle(), shop.images["web"]) == ("rolled_back", ["v1", "v1"])
     assert {task.id for task in shop.view.tasks.by(service=shop.get("migrate").id)} <= runs
+    assert "the work of shop_migrate is not undone" in shop.revision.Reason
 
 
 def test_rollback_restores_pruned_objects_and_removes_new_ones(shop: Shop) -> None:
