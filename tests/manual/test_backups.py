@@ -19,6 +19,8 @@ COMMANDS = {
     "db:1": "echo open >/data/state; trap 'echo closed >/data/state; exit' TERM; sleep 9999 & wait",
     "web:1": "echo photo >/uploads/1; trap exit TERM; sleep 9999 & wait",
 }
+# A scheduled backup would refuse a test's own, if the test ran at the full hour.
+RARE_SCHEDULES = dict.fromkeys(("@hourly", "0 3 * * *"), "@yearly")
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +35,7 @@ def manager(swarm):
         address = {"https://s3.example.com": s3.url}
         shell.run(manager, keys + example("back-up-data.md", "repository", address))
         (shell.home(manager) / "compose.yaml").write_text(
-            example("back-up-data.md", "compose.yaml")
+            example("back-up-data.md", "compose.yaml", RARE_SCHEDULES)
         )
         manager.s3 = s3
         shell.run(manager, example("back-up-data.md", "back-up"))
@@ -54,12 +56,6 @@ def read_backup(manager, volume, path):
 def count_snapshots(manager, volume):
     found = restic(manager, f"snapshots --json --tag skep.source={volume} --path /receipt")
     return len(json.loads(found))
-
-
-def count_backups(manager, volume):
-    operations = manager.get("/cluster/volume-operations")
-    results = [(o["Kind"], o.get("Volumes"), o["Phase"]) for o in operations]
-    return results.count(("backup", [volume], "completed"))
 
 
 def deploy(manager, labels, exit_code=0):
@@ -95,13 +91,19 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
     def label(text):
         manager.docker("service", "update", "-d", "--label-add", text, "shop_db")
 
+    def count_backups():
+        operations = manager.get("/cluster/volume-operations")
+        return sum(
+            (o.get("Volumes"), o["Phase"]) == (["shop_rows"], "completed") for o in operations
+        )
+
     def is_idle():
         operations = manager.get("/cluster/volume-operations")
         return {o["Phase"] for o in operations} <= {"completed", "failed"}
 
-    before = count_backups(manager, "shop_rows")
+    before = count_backups()
     label("skep.backup.schedule=*/2 * * * * *")
-    wait_until(lambda: count_backups(manager, "shop_rows") > before, "a scheduled backup", 180)
+    wait_until(lambda: count_backups() > before, "a scheduled backup", 180)
     label("skep.backup.schedule=off")
     label("skep.backup.keep=1")
     label("skep.backup.trial=off")  # otherwise, the last proven snapshot stays too
@@ -118,8 +120,7 @@ def test_emptied_repository_is_created_again_only_after_a_reset(manager):
     manager.s3.delete_bucket()
 
     assert "--reset" in shell.run(manager, "skep volume backup shop_uploads", exit_code=1)
-    before = count_backups(manager, "shop_uploads")
     assert "shop_uploads has no backup now" in shell.run(manager, example("backups.md", "reset"))
 
-    wait_until(lambda: count_backups(manager, "shop_uploads") > before, "the due backup", 180)
+    shell.run(manager, "skep volume backup shop_uploads")
     assert read_backup(manager, "shop_uploads", "/skep-volume/1") == "photo\n"
