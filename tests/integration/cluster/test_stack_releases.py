@@ -35,9 +35,11 @@ echo "loading all orders"
 exec tail /dev/zero
 """
 RESPONSE_SCRIPT = rb"""#!/bin/sh
+read -r _ path _
 while read -r line && [ ${#line} -gt 1 ]; do :; done
 status="200 OK"
 if [ -e /broken ]; then status="500 Broken"; echo "no such column" >&2; fi
+if [ "$path" = /migrate ]; then touch /broken; fi
 printf "HTTP/1.0 $status\r\nContent-Length: 1\r\n\r\n$VERSION"
 """
 QUICK = """[work]
@@ -46,6 +48,14 @@ QUICK = """[work]
       rollback_config: {monitor: 300ms}
       restart_policy: {delay: 1s}
       resources: {limits: {memory: 16M}}"""
+# It lasts until the leader has seen some good requests, and then breaks the running server.
+MIGRATION = """
+services:
+  migrate:
+    image: shop:1
+    command: [sh, -c, "sleep 15; wget -qO- http://web/migrate"]
+    deploy: {mode: replicated-job}
+"""
 SHORT_CANARY = {"25:5m": "25:1s", "bake: 1m": "bake: 1s, min-requests: 0"}
 DEPLOY = "skep stack deploy --resolve-image never -c release.yml"
 
@@ -127,6 +137,16 @@ def test_errors_after_a_deploy_without_a_canary_roll_the_stack_back(manager: Hos
     assert "after its deploy: service shop_web: " in output
     assert re.search(r"    \| no such column \(\d+ times\)\n", output)
     wait_for_version(manager, "1")
+
+
+def test_migration_that_breaks_an_unchanged_server_fails_the_deploy(manager: Host) -> None:
+    write_stack(manager, {"auto-rollback: 10m": ""})
+    (shell.home(manager) / "migration.yml").write_text(MIGRATION)
+
+    with steady_load(host_netns(manager), manager.address, 8080, rate=20):
+        output = shell.run(manager, f"VERSION=1 {DEPLOY} -c migration.yml shop", 1, timeout_s=200)
+
+    assert "Requests to shop_web are failing" in output
 
 
 def test_fix_that_fails_too_is_neither_rolled_back_nor_passed(manager: Host) -> None:
