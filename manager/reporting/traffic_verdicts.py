@@ -53,6 +53,8 @@ class TrafficVerdicts:
     def __init__(self) -> None:
         self.is_warming_up = False
         """A new leader has had no time yet to find the problems of earlier traffic again."""
+        self.last_request_ns: dict[str, int] = {}
+        """By service id, when the leader last heard of a request."""
         self.listeners: list[Callable[[], None]] = []
         self._problems: dict[str, tuple[TrafficProblem, ...]] = {}
         self._known: dict[str, frozenset[str]] = {}

@@ -105,7 +105,7 @@ class AnomalyLoop:
 
     async def judge_services(self) -> None:
         """Judge the services that have new requests, or a burst in progress."""
-        now_s, time_slice = self._clock.now_s(), TimeSlice()
+        now_s, now_ns, time_slice = self._clock.now_s(), self._store.now_ns(), TimeSlice()
         for service_id, total in self._traffic.list_timely_totals():
             if (service := self._services.get(service_id)) is None:
                 judge = ServiceJudge(self._read_past(service_id), now_s)
@@ -114,6 +114,7 @@ class AnomalyLoop:
             if total != service.total:
                 count, service.total = unpack_count(max(total - service.total, 0)), total
                 judge.add(count, now_s)
+                self._verdicts.last_request_ns[service_id] = now_ns
             is_known = judge.errors.detector.is_known, judge.latency.detector.is_known
             if judge.is_busy or is_known != service.is_known:
                 service.is_known = is_known
@@ -127,6 +128,7 @@ class AnomalyLoop:
         services = self._store.view().services
         for service_id in [id_ for id_ in self._services if id_ not in services]:
             del self._services[service_id]
+            self._verdicts.last_request_ns.pop(service_id, None)
             self._verdicts.put(service_id, (), frozenset())
 
     def _has_recent_requests(self) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficVerdicts
+from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.stacks.core.watch import find_ongoing_errors
 from manager.state.core.query import View
 from manager.state.objects.service import Service
@@ -12,7 +12,7 @@ from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import find_latest, list_services
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.stacks import FailingService, StackErrors
-from skep.process.times import SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 _DETECTION_NS: Final = 20 * SECOND_NS
 """Enough for the leader to notice that all requests fail, at about one request a second."""
@@ -27,8 +27,7 @@ def assess_requests(view: View, stack: str, verdicts: TrafficVerdicts, now_ns: i
         if (problem := find_ongoing_errors(verdicts.problems, service, now_ns))
     ]
     has_traffic = any(
-        service.id in verdicts.problems or verdicts.is_healthy(service.id, ERROR_RATE)
-        for service in services
+        now_ns < verdicts.last_request_ns.get(service.id, 0) + MINUTE_NS for service in services
     )
     has_recent_run = revision is not None and any(
         now_ns < _find_run_end_ns(view, service, revision) + _DETECTION_NS for service in services

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from manager.reporting.traffic_verdicts import ERROR_RATE
 from skep.client import waiting
 from skep.process.times import SECOND_NS
 from tests.unit.manager.stacks.harness import CANARY
@@ -82,7 +81,7 @@ def test_deploy_waits_for_errors_after_its_job(project, shop, monkeypatch, has_t
 
     deploy_job("v1")
     if has_traffic:
-        shop.leader.verdicts.put(shop.get("web").id, [], frozenset({ERROR_RATE}))
+        shop.leader.verdicts.last_request_ns[shop.get("web").id] = shop.clock.now_ns()
     started_ns = shop.clock.now_ns()
     monkeypatch.setattr(waiting.time, "sleep", notice_errors_late)
 
