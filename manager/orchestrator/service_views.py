@@ -24,6 +24,7 @@ from manager.orchestrator.core.readiness import choose_check
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.stand_ins import allows_stand_ins
 from manager.orchestrator.core.view import ServiceView
+from manager.orchestrator.drain.core.clients import waits_for_clients
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.orchestrator.groups.core.group import read_group
 from manager.orchestrator.groups.core.scaling import explain_dissolution_wait
@@ -112,6 +113,11 @@ def build_service_view(
         waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),
         readiness_check=choose_check(view, service, has_rollout=rollout is not None),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
+        needed_task_ids=frozenset(
+            t.id
+            for t in tasks
+            if is_moving_tasks(nodes.get(t.node_id)) and waits_for_clients(view, t)
+        ),
         has_claims=has_claims(view, service) or _follows_claims(view, service),
         anchored_task_ids=frozenset(find_anchors(view, tasks)),
         allows_stand_ins=not is_change_disabled(view, STAND_INS)

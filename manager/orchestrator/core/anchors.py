@@ -74,8 +74,8 @@ def _describe_anchored_peer(view: View | Transaction, service: Service, nodes: l
     network_ids = {network.Target for network in service.spec.TaskTemplate.Networks}
     for node in nodes:
         for task in _list_serving_tasks(view, node.id):
-            is_peer = network_ids & _list_private_networks(view, task)
-            if is_peer and task.service_id != service.id and _is_pinned(view, task):
+            is_peer = network_ids & list_private_networks(view, task)
+            if is_peer and task.service_id != service.id and is_pinned(view, task):
                 return (
                     f"{node.display_name} to reconnect, since {task.service_name}.{task.slot} "
                     "there cannot answer new tasks until then"
@@ -99,8 +99,8 @@ def _list_serving_tasks(view: View | Transaction, node_id: str) -> list[Task]:
 
 def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:
     tasks = _list_serving_tasks(view, node_id)
-    networks = {task.id: _list_private_networks(view, task) for task in tasks}
-    pending = [(task, task) for task in tasks if networks[task.id] and _is_pinned(view, task)]
+    networks = {task.id: list_private_networks(view, task) for task in tasks}
+    pending = [(task, task) for task in tasks if networks[task.id] and is_pinned(view, task)]
     seen_ids = {task.id for task, _ in pending}
     anchors: dict[str, Task] = {}
     while pending:
@@ -113,7 +113,7 @@ def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:
     return anchors
 
 
-def _list_private_networks(view: View | Transaction, task: Task) -> set[str]:
+def list_private_networks(view: View | Transaction, task: Task) -> set[str]:
     """Return the ids of the non-ingress overlay networks on which a task is reachable."""
     networks = (
         view.networks.get(attachment.network_id)
@@ -123,7 +123,8 @@ def _list_private_networks(view: View | Transaction, task: Task) -> set[str]:
     return {network.id for network in networks if network and not network.spec.Ingress}
 
 
-def _is_pinned(view: View | Transaction, task: Task) -> bool:
+def is_pinned(view: View | Transaction, task: Task) -> bool:
+    """Return whether a task is tied to its data, or fits no node that takes tasks."""
     service = view.services.get(task.service_id)
     if service is not None and (is_stateful(service.spec) or has_claims(view, service)):
         return True

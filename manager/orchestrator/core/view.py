@@ -46,6 +46,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     readiness_check:     how nodes check new tasks (readiness.py); None for no check.
     pinned_task_ids:     the pending tasks whose data pins them to a draining node.
+    needed_task_ids:     the tasks that a drain keeps for their clients (drain/core/clients.py).
     has_claims:          the service has volume claims, which pin its tasks to their nodes.
     partitioned_nodes:   the nodes whose tasks are currently unreachable from other nodes.
     anchored_task_ids:   the tasks that must stay on a node whose daemon is down, but whose
@@ -83,6 +84,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     waits_for_ports: bool = False
     readiness_check: ReadinessCheck | None = None
     pinned_task_ids: frozenset[str] = frozenset()
+    needed_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False
     partitioned_nodes: PartitionedNodes = NO_PARTITIONED_NODES
     anchored_task_ids: frozenset[str] = frozenset()

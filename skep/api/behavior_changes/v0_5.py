@@ -64,6 +64,11 @@ STAND_INS: Final = _gated(
     "is replaced once the node is down, after 12.5 s",
     "gets a stand-in on another node after about 3 s, which is removed if the node returns in time",
 )
+CLIENTS_LEAVE_FIRST: Final = _gated(
+    "a task that cannot leave a draining node, such as a database",
+    "stops at once",
+    "stops after the other tasks of its networks have moved, and their jobs have ended",
+)
 GROUPED_FINDINGS: Final = _gated(
     "the text of `skep status`",
     "has an entry for each finding",

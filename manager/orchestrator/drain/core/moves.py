@@ -39,6 +39,8 @@ RETRY_DELAY_NS: Final = 5 * SECOND_NS
 """The time between the failure of a replacement and the next attempt."""
 
 _SCHEDULER_DELAY_NS: Final = 2 * SECOND_NS
+# Clients belong to other services, whose changes do not reconcile this one.
+_CLIENT_CHECK_INTERVAL_NS: Final = SECOND_NS
 _RECONNECT_TIMEOUT_NS: Final = MINUTE_NS
 
 
@@ -61,7 +63,9 @@ def _advance_moves(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
         old, new = _find_move(draft, tasks)
         if old is None or is_group_task(old):
             continue
-        if new is not None and _may_stop(draft, old, new):
+        if old.id in draft.view.needed_task_ids:
+            draft.wake_at(draft.now_ns + _CLIENT_CHECK_INTERVAL_NS)
+        elif new is not None and _may_stop(draft, old, new):
             due.append(old)
         elif new is not None:
             preparing += [new] if new.replaced_task_id else []

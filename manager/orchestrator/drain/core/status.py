@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from manager.orchestrator.claims.core.labels import is_stateful_task
 from manager.orchestrator.claims.core.placement import explain_pending, pin_to_claim
 from manager.orchestrator.core.overlap import explain_stop_first
+from manager.orchestrator.drain.core.clients import waits_for_clients
 from manager.orchestrator.drain.core.images import describe_images, list_awaited_images
 from manager.orchestrator.drain.core.lifecycle import (
     is_moving_tasks,
@@ -17,6 +18,7 @@ from manager.orchestrator.drain.core.lifecycle import (
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node, NodeDrain
+from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_disconnected, is_up
@@ -123,6 +125,13 @@ def _explain_remaining_task(view: View, node: Node, task: Task) -> str:
         return f"the {'one-off task' if task.one_off else 'job'} may finish until the deadline"
     if not task.slot:
         return "stops last, because its service is global"
+    if waits_for_clients(view.unfiltered, task):
+        return "runs until its clients have moved"
+    return _explain_move(view, service, task, cause)
+
+
+def _explain_move(view: View, service: Service, task: Task, cause: str) -> str:
+    """Return why a replica has not moved yet. `cause` says why it stops first, if it does."""
     limit = service.spec.Labels.get(MAX_UNAVAILABLE.name)
     budget_wait = (
         "waits until other moved tasks of its service run"
