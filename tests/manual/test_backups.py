@@ -58,6 +58,12 @@ def count_snapshots(manager, volume):
     return len(json.loads(found))
 
 
+def count_backups(manager, volume):
+    operations = manager.get("/cluster/volume-operations")
+    results = [(o["Kind"], o.get("Volumes"), o["Phase"]) for o in operations]
+    return results.count(("backup", [volume], "completed"))
+
+
 def deploy(manager, labels, exit_code=0):
     home = shell.home(manager)
     (home / "on-deploy.yaml").write_text(example("backups.md", "compose.override.yaml"))
@@ -91,19 +97,13 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
     def label(text):
         manager.docker("service", "update", "-d", "--label-add", text, "shop_db")
 
-    def count_backups():
-        operations = manager.get("/cluster/volume-operations")
-        return sum(
-            (o.get("Volumes"), o["Phase"]) == (["shop_rows"], "completed") for o in operations
-        )
-
     def is_idle():
         operations = manager.get("/cluster/volume-operations")
         return {o["Phase"] for o in operations} <= {"completed", "failed"}
 
-    before = count_backups()
+    before = count_backups(manager, "shop_rows")
     label("skep.backup.schedule=*/2 * * * * *")
-    wait_until(lambda: count_backups() > before, "a scheduled backup", 180)
+    wait_until(lambda: count_backups(manager, "shop_rows") > before, "a scheduled backup", 180)
     label("skep.backup.schedule=off")
     label("skep.backup.keep=1")
     label("skep.backup.trial=off")  # otherwise, the last proven snapshot stays too
@@ -120,7 +120,8 @@ def test_emptied_repository_is_created_again_only_after_a_reset(manager):
     manager.s3.delete_bucket()
 
     assert "--reset" in shell.run(manager, "skep volume backup shop_uploads", exit_code=1)
+    before = count_backups(manager, "shop_uploads")
     assert "shop_uploads has no backup now" in shell.run(manager, example("backups.md", "reset"))
 
-    shell.run(manager, "skep volume backup shop_uploads")
+    wait_until(lambda: count_backups(manager, "shop_uploads") > before, "the due backup", 180)
     assert read_backup(manager, "shop_uploads", "/skep-volume/1") == "photo\n"

@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from manager.data.repositories.core.access import Repository
 from manager.orchestrator.claims.core.consumers import State
+from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
-from manager.state.objects.backup import BackupRepository, backup_record_id
+from manager.state.objects.backup import BackupRepository, VolumeBackup, backup_record_id
 from manager.state.refs import get_cluster
 
 
@@ -74,8 +75,10 @@ def _forget_backups(tx: Transaction, secret: str, kept_restic_id: str = "") -> l
         and backup.repository == secret
         and not (kept_restic_id and backup.repository_id in ("", kept_restic_id))
     ]
+    may_start_at_once = tx.schema >= FIELDS[VolumeBackup]["starts_at_once"]
     for record in records:
-        tx.volume_backups.update(
-            replace(record, last_good=None, failure=None, last_full=None, trial=None)
-        )
+        emptied = replace(record, last_good=None, failure=None, last_full=None, trial=None)
+        if record.schedule and may_start_at_once:
+            emptied = replace(emptied, starts_at_once=True, scheduled_ns=tx.now_ns)
+        tx.volume_backups.update(emptied)
     return sorted(record.volume for record in records)

@@ -165,6 +165,17 @@ def test_emptied_repository_is_created_again_only_after_a_reset(shop):
     assert shop.back_up("pg").phase is Phase.COMPLETED
 
 
+def test_reset_starts_a_backup_before_the_first_scheduled_time(shop):
+    shop.deploy(stack(app("db", volume("pg", schedule="@yearly"))))
+    shop.back_up("pg")
+    shop.restic.by_address.clear()
+
+    shop.call(reset_repository(shop.env, ResetRequest(Repository="backups")))
+    shop.wait(60)
+
+    assert len(shop.restic.snapshots) == 1
+
+
 def test_backup_follows_a_rotation_of_the_secret(shop):
     shop.deploy(stack(app("db", volume("pg"))))
     shop.back_up("pg")
