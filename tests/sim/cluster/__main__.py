@@ -19,6 +19,7 @@ from tests.sim.cluster.schedule import (
     DURATION_S,
     Schedule,
     run_data_episode,
+    run_forum_episode,
     run_group_episode,
     run_preview_episode,
     run_report_episode,
@@ -43,6 +44,8 @@ async def _run_scenario(options: argparse.Namespace, world: World) -> None:
         await run_preview_episode(world, options.fault)
     elif options.reports:
         await run_report_episode(world, options.fault)
+    elif options.forum:
+        await run_forum_episode(world)
     elif options.groups:
         await run_group_episode(world, options.fault)
     else:
@@ -76,6 +79,7 @@ def _parse_options() -> argparse.Namespace:
     add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
     add("--fault", action="append", default=[], choices=FAULTS, help="overlap only these faults")
     add("--data", action="store_true", help="run only backups, restores and second writers")
+    add("--forum", action="store_true", help="run only a database with clients that need it")
     add("--groups", action="store_true", help="run only the planned stops of a replication group")
     add("--previews", action="store_true", help="run only the expiry of previews")
     add("--reports", action="store_true", help="run only a scheduled job and its stack's deploys")

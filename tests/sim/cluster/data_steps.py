@@ -18,12 +18,13 @@ from skep.api.errors import Conflict
 from skep.api.previews import PREVIEW_LABEL, read_preview_id
 from skep.api.types.volume_steps import (
     STEP_PATH,
+    BackUpVolume,
     ListSnapshots,
     RunSwitchover,
     StepDone,
     VolumeStep,
 )
-from skep.process.tasks import cancel, wait_first
+from skep.process.tasks import cancel, wait_first, wait_forever
 from skep.transport.channel import Channel, Stub
 from tests.stateful.data.steps import Steps
 
@@ -37,7 +38,17 @@ class Storage:
     def __init__(self) -> None:
         self.snapshots = {}
         self.is_reachable = True
+        self.has_hanging_backups = False
+        self.hanging_count = 0
         self.agents: dict[str, DataNode] = {}
+
+    async def hang(self) -> None:
+        """Keep a backup running until it is cancelled."""
+        self.hanging_count += 1
+        try:
+            await wait_forever()
+        finally:
+            self.hanging_count -= 1
 
     def write_everywhere(self) -> None:
         """Do nothing: simulated containers write only when they start."""
@@ -104,6 +115,8 @@ class DataNode:
     async def _take(self, handler, env, step, progress):
         if isinstance(step, ListSnapshots) and not self._machine.storage.is_reachable:
             raise Conflict("the repository does not answer")
+        if isinstance(step, BackUpVolume) and self._machine.storage.has_hanging_backups:
+            await self._machine.storage.hang()
         await self._machine.disk.write()
         try:
             return await handler(env, step, progress)

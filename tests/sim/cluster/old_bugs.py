@@ -81,6 +81,18 @@ OLD_BUGS = {
     "unchanged-outage": OldBug(
         "manager/stacks/status.py", "is_down(view, service, now_ns)", "False"
     ),
+    # A drain stopped a database while its clients' replacements were starting.
+    "early-database-stop": OldBug(
+        "manager/orchestrator/drain/core/moves.py", "old.id in draft.view.needed_task_ids", "False"
+    ),
+    # A failed rotation left the clients' old tasks without a valid password.
+    "silent-lockout": OldBug(
+        "manager/secrets/core/progress.py", "is_locked_out(view, spec)", "False"
+    ),
+    # A deploy's backup kept the database locked after the deploy's rollback.
+    "orphaned-backup": OldBug(
+        "manager/stacks/transitions.py", "cancel_backups(tx, before)", "pass"
+    ),
     # The next three are broken variants of a preview's expiry, for `--previews`.
     "expiry-by-date": OldBug(
         "manager/previews/loop.py", "seen.remaining_ns - elapsed_ns", "seen.expires_ns - tx.now_ns"

@@ -13,6 +13,7 @@ from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.disk_rules import check_broken_disk, check_slow_disk
 from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS
+from tests.sim.cluster.forum import Forum
 from tests.sim.cluster.gallery import Gallery
 from tests.sim.cluster.group_operator import GroupOperator
 from tests.sim.cluster.ledger import Ledger
@@ -59,6 +60,12 @@ async def run_report_episode(world: World, faults: Sequence[str] = ()) -> None:
     """Run only the episode of `reports.py`, on a smaller cluster."""
     cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
     await Reports(cluster, Oracle(cluster)).run_episode(faults or [*FAULTS])
+
+
+async def run_forum_episode(world: World) -> None:
+    """Run only the episode of `forum.py`, on a smaller cluster."""
+    cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
+    await Forum(cluster, Oracle(cluster)).run_episode()
 
 
 class Schedule:
@@ -111,6 +118,9 @@ class Schedule:
         elif self._cluster.world.seed % 32 == 17:
             self._trace.add("schedule", "a scheduled job, and deploys beside an outage")
             await Reports(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
+        elif self._cluster.world.seed % 32 == 1:
+            self._trace.add("schedule", "a database with clients that need it")
+            await Forum(self._cluster, self._oracle).run_episode()
 
     async def _run_episodes(self) -> None:
         loop = asyncio.get_running_loop()

@@ -63,11 +63,17 @@ def test_broken_expiry_breaks_a_rule(variant, rule):
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # only some seeds meet the bug
 @pytest.mark.parametrize(
-    ("bug", "rule"),
-    [("run-before-retry", Rule.RUNS_TAKE_TURNS), ("unchanged-outage", Rule.SUCCESS_IS_TRUE)],
+    ("bug", "episode", "rule"),
+    [
+        ("run-before-retry", "--reports", Rule.RUNS_TAKE_TURNS),
+        ("unchanged-outage", "--reports", Rule.SUCCESS_IS_TRUE),
+        ("early-database-stop", "--forum", Rule.CLIENTS_LEAVE_FIRST),
+        ("silent-lockout", "--forum", Rule.LOCKOUT_IS_NAMED),
+        ("orphaned-backup", "--forum", Rule.BACKUP_ENDS_WITH_DEPLOY),
+    ],
 )
-def test_old_bug_of_a_job_or_a_deploy_breaks_a_rule(bug, rule):
-    result = run_seeds("tests.sim.cluster.old_bugs", bug, "--reports", "--seeds", "30")
+def test_old_bug_breaks_a_rule(bug, episode, rule):
+    result = run_seeds("tests.sim.cluster.old_bugs", bug, episode, "--seeds", "30")
 
     assert rule in result.stdout
 
