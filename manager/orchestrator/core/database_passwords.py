@@ -62,9 +62,7 @@ def describe_awaited_password(state: View | Transaction, client: Service) -> str
         return ""
     for database in _iter_databases(state, template):
         wanted = _read_passwords(state, database.spec, template)
-        servers = [t for t in state.tasks.by(service=database.id) if is_target(t)]
-        accepted = (task.spec for task in servers if not lacks_password(task))
-        if any(_read_passwords(state, database.spec, spec) == wanted for spec in accepted):
+        if wanted in _list_accepted_passwords(state, database):
             continue
         tasks = state.tasks.by(service=client.id)
         old = {t.spec_version: t.spec for t in tasks if t.desired_state <= TaskState.RUNNING}
@@ -77,10 +75,8 @@ def is_locked_out(state: View | Transaction, client: TaskSpec) -> bool:
     """Return whether a database has replaced the password that a client's task has."""
     state = state.unfiltered
     for database in _iter_databases(state, client):
-        own = _read_passwords(state, database.spec, client)
-        tasks = state.tasks.by(service=database.id)
-        accepted = [task.spec for task in tasks if is_target(task) and not lacks_password(task)]
-        if accepted and all(_read_passwords(state, database.spec, s) != own for s in accepted):
+        accepted = _list_accepted_passwords(state, database)
+        if accepted and _read_passwords(state, database.spec, client) not in accepted:
             return True
     return False
 
@@ -101,6 +97,15 @@ def _iter_databases(state: View | Transaction, client: TaskSpec) -> Iterator[Ser
         )
         if shared and replicated and replicated.Replicas != 0 and not database.is_removed:
             yield database
+
+
+def _list_accepted_passwords(state: View | Transaction, database: Service) -> list[list[str]]:
+    """Return the passwords of each serving task whose server has accepted them."""
+    return [
+        _read_passwords(state, database.spec, task.spec)
+        for task in state.tasks.by(service=database.id)
+        if is_target(task) and not lacks_password(task)
+    ]
 
 
 def _map_versions(state: View | Transaction, ids: Iterable[str]) -> dict[str, str]:

@@ -17,6 +17,7 @@ from skep.api.types.contents import RotationState as R
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState as S
 from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED, TaskState
+from skep.process.times import MINUTE_NS
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
@@ -158,6 +159,7 @@ def test_gap_of_a_rotation_does_not_count_against_a_watched_release(shop, later_
 
     rotate(shop, b"new")
     while list_keys(shop, "web") != [b"new"]:
+        assert shop.clock.now_ns() < started_ns + 5 * MINUTE_NS, "the rotation does not end"
         report_errors(shop, 1, started_ns=started_ns)
     report_errors(shop, later_errors_s, started_ns=started_ns)
     shop.wait(100)
