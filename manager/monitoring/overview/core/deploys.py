@@ -114,6 +114,8 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
     message = f"{name_deploy(revision)} {text}"
     message += f" (phase {revision.step.phase})" if revision.step else ""
     message += f": {revision.reason}" if revision.reason else ""
+    if revision.state is DeployState.ROLLBACK_FAILED:
+        message += "; once the cause is fixed, deploy or roll back again"
     command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
     return FindingSubject("stack", revision.stack).report(level, reason, message, command)
 
