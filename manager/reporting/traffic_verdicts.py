@@ -55,6 +55,8 @@ class TrafficVerdicts:
         """A new leader has had no time yet to find the problems of earlier traffic again."""
         self.last_request_ns: dict[str, int] = {}
         """By service id, when the leader last heard of a request."""
+        self.error_bursts: dict[str, TrafficProblem] = {}
+        """By service id, ongoing errors that have not lasted long enough to be a problem."""
         self.listeners: list[Callable[[], None]] = []
         self._problems: dict[str, tuple[TrafficProblem, ...]] = {}
         self._known: dict[str, frozenset[str]] = {}

@@ -129,10 +129,11 @@ def _mark_outages(
 
 
 def inspect_errors(env: RolloutsEnv, stack: str) -> StackErrors:
-    """Return a stack's services whose requests are failing. Errors: NotLeader."""
+    """Return a stack's services whose requests fail. Errors: NoSuchStack, NotLeader."""
     if (verdicts := env.traffic_verdicts()) is None:
         raise NotLeader
-    return assess_requests(env.store.view(), stack, verdicts, env.store.now_ns())
+    require_revisions(view := env.store.view(), stack)
+    return assess_requests(view, stack, verdicts, env.store.now_ns())
 
 
 def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:

@@ -129,6 +129,7 @@ class AnomalyLoop:
         for service_id in [id_ for id_ in self._services if id_ not in services]:
             del self._services[service_id]
             self._verdicts.last_request_ns.pop(service_id, None)
+            self._verdicts.error_bursts.pop(service_id, None)
             self._verdicts.put(service_id, (), frozenset())
 
     def _has_recent_requests(self) -> bool:
@@ -173,6 +174,11 @@ class AnomalyLoop:
         ]
         known = frozenset(reason for reason, judge in judges.items() if judge.detector.is_known)
         self._verdicts.put(service_id, problems, known)
+        if service.judge.errors.detector.is_pending:
+            errors = _describe(service.judge.errors, service.suspicions[ERROR_RATE], now_s)
+            self._verdicts.error_bursts[service_id] = errors
+        else:
+            self._verdicts.error_bursts.pop(service_id, None)
 
     async def _attribute(
         self, service_id: str, judge: ErrorJudge | LatencyJudge, suspicion: _Suspicion, now_s: float

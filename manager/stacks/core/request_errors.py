@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.reporting.traffic_verdicts import TrafficVerdicts
-from manager.stacks.core.watch import find_ongoing_errors
+from manager.reporting.traffic_verdicts import TrafficProblem, TrafficVerdicts
+from manager.stacks.core.watch import find_ongoing_errors, was_failing_earlier
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import find_latest, list_services
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.stacks import FailingService, StackErrors
+from skep.api.types.stacks import DeployState, FailingService, StackErrors
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 _DETECTION_NS: Final = 20 * SECOND_NS
@@ -24,22 +24,31 @@ def assess_requests(view: View, stack: str, verdicts: TrafficVerdicts, now_ns: i
     failing = [
         FailingService(Name=service.spec.Name, Message=problem.message)
         for service in services
-        if (problem := find_ongoing_errors(verdicts.problems, service, now_ns))
+        if (problem := _find_errors(revision, service, verdicts, now_ns))
     ]
     has_traffic = any(
         now_ns < verdicts.last_request_ns.get(service.id, 0) + MINUTE_NS for service in services
     )
-    has_recent_run = revision is not None and any(
-        now_ns < _find_run_end_ns(view, service, revision) + _DETECTION_NS for service in services
-    )
+    has_recent_run = any(now_ns < _find_run_end_ns(view, s) + _DETECTION_NS for s in services)
     is_undecided = has_recent_run and (has_traffic or verdicts.is_warming_up)
     return StackErrors(Services=failing, IsUndecided=is_undecided)
 
 
-def _find_run_end_ns(view: View, service: Service, revision: StackRevision) -> int:
-    """Return when a job that the deploy has started has ended; 0 for any other service."""
-    job = service.job
-    is_scheduled = SCHEDULE.is_set(service.spec.Labels)
-    if job is None or is_scheduled or job.started_ns < revision.meta.created_ns:
+def _find_errors(
+    revision: StackRevision | None, service: Service, verdicts: TrafficVerdicts, now_ns: int
+) -> TrafficProblem | None:
+    """Return a service's ongoing errors, even if `skep status` still takes them for a burst."""
+    burst = verdicts.error_bursts.get(service.id)
+    problems = verdicts.problems if burst is None else {service.id: [burst]}
+    problem = find_ongoing_errors(problems, service, now_ns)
+    if problem and revision and revision.state is DeployState.PAUSED:
+        # The canary of a fix runs beside the failing release, which only its promotion ends.
+        return None if was_failing_earlier(revision, service, problem) else problem
+    return problem
+
+
+def _find_run_end_ns(view: View, service: Service) -> int:
+    """Return when a job without a schedule has last ended; 0 for any other service."""
+    if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return 0
     return max((task.ended_ns for task in view.tasks.by(service=service.id)), default=0)

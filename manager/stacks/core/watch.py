@@ -153,6 +153,12 @@ def find_ongoing_errors(
     return problem if problem and _is_ongoing(problem, now_ns) else None
 
 
+def was_failing_earlier(revision: StackRevision, service: Service, problem: TrafficProblem) -> bool:
+    """Return whether this or an earlier leader saw a service's requests fail before a deploy."""
+    is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
+    return is_known or _began_earlier(problem, revision)
+
+
 def with_earlier_errors(
     view: View | Transaction, revision: StackRevision, problems: TrafficProblems
 ) -> StackRevision:
@@ -240,8 +246,7 @@ def _judge_errors(
     now_ns: int,
 ) -> Verdict:
     """Blame the release for errors that began after its start, and outlast every outage."""
-    is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
-    if is_known or _began_earlier(problem, revision):
+    if was_failing_earlier(revision, service, problem):
         # A rollback would return to a failing release.
         return Verdict(inconclusive=problem.message if _is_ongoing(problem, now_ns) else "")
     # A rollout aborts a canary that fails more than the old tasks. If it does not, both sides fail.

@@ -48,12 +48,12 @@ QUICK = """[work]
       rollback_config: {monitor: 300ms}
       restart_policy: {delay: 1s}
       resources: {limits: {memory: 16M}}"""
-# It lasts until the leader has seen some good requests, and then breaks the running server.
+# It breaks the running server.
 MIGRATION = """
 services:
   migrate:
     image: shop:1
-    command: [sh, -c, "sleep 15; wget -qO- http://web/migrate"]
+    command: [wget, -qO-, "http://web/migrate"]
     deploy: {mode: replicated-job}
 """
 SHORT_CANARY = {"25:5m": "25:1s", "bake: 1m": "bake: 1s, min-requests: 0"}
@@ -96,6 +96,11 @@ def wait_for_version(manager: Host, version: str) -> None:
         return [task["Spec"]["ContainerSpec"]["Image"].partition("@")[0] for task in tasks]
 
     wait_until(lambda: list_images() == [f"shop:{version}"] * 2, f"version {version}", 60)
+
+
+def count_requests(manager: Host) -> int:
+    services = manager.get("/cluster/stats/services")["Items"]
+    return sum(service["Traffic"]["Requests"] for service in services if service.get("Traffic"))
 
 
 def list_problems(manager: Host) -> dict[str, str]:
@@ -144,6 +149,7 @@ def test_migration_that_breaks_an_unchanged_server_fails_the_deploy(manager: Hos
     (shell.home(manager) / "migration.yml").write_text(MIGRATION)
 
     with steady_load(host_netns(manager), manager.address, 8080, rate=20):
+        wait_until(lambda: count_requests(manager), "the leader to see requests", 60)
         output = shell.run(manager, f"VERSION=1 {DEPLOY} -c migration.yml shop", 1, timeout_s=200)
 
     assert "Requests to shop_web are failing" in output

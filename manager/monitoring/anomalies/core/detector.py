@@ -75,6 +75,13 @@ class Detector:
             or burst.streak >= _MIN_STREAK
         )
 
+    @property
+    def is_pending(self) -> bool:
+        """Whether a suspect burst goes on, but is not a problem yet."""
+        if (burst := self.burst) is None or burst.reported_s is not None:
+            return False
+        return self.is_suspect and not self._has_recovered(burst)
+
     def add(self, hits: int, trials: int, limit: float, now_s: float) -> None:
         """Add the requests of new reports. `limit` is the tolerated share of hits."""
         self._hits += hits

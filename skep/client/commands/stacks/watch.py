@@ -176,7 +176,8 @@ class _DeployWatch:
                 [f"{outage} This revision is not rolled back."],
                 f"Waiting for a healthy task of {down}.",
             )
-        if revision.State is DeployState.DEPLOYED and status.Defaults.includes(FAILING_REQUESTS):
+        is_serving = revision.State in (DeployState.DEPLOYED, DeployState.PAUSED)
+        if is_serving and status.Defaults.includes(FAILING_REQUESTS):
             errors = self._api.get(api_path("stacks", self._stack, "errors"), StackErrors)
             return _describe_errors(errors)
         return None

@@ -224,3 +224,16 @@ async def test_new_leader_says_that_it_has_not_judged_earlier_traffic(leader, ha
     running.cancel()
 
     assert (states[0], states[-1]) == (had_requests, False)
+
+
+@pytest.mark.parametrize(("later_errors", "problem_count"), [(0, 0), (25, 1)])
+async def test_burst_is_published_until_it_ends_or_is_a_problem(
+    leader, later_errors, problem_count
+):
+    await leader.serve(60)
+    assert await leader.serve(5, t1=count(25, 25)) == ()
+    assert leader.verdicts.error_bursts["web"].message.startswith("25 % of its requests")
+
+    problems = await leader.serve(5, t1=count(25, later_errors))
+
+    assert (len(problems), leader.verdicts.error_bursts) == (problem_count, {})

@@ -64,6 +64,37 @@ def test_requests_that_keep_failing(project, shop, monkeypatch, defaults, failin
     assert shop.revision.State == "deployed"
 
 
+def test_errors_fail_a_deploy_before_the_status_reports_them(project, shop, monkeypatch):
+    deploy(project, "v1")
+    verdicts, web_id = shop.leader.verdicts, shop.get("web").id
+
+    def fail_requests(_seconds):
+        report_errors(shop, 1)
+        [verdicts.error_bursts[web_id]] = verdicts.problems[web_id]
+        verdicts.put(web_id, [], frozenset())
+
+    monkeypatch.setattr(waiting.time, "sleep", fail_requests)
+
+    assert "Requests to shop_web are failing" in deploy(project, "v2", exit_code=1)
+
+
+@pytest.mark.parametrize(("earlier_s", "exit_code"), [(0, 1), (60, 0)])
+def test_only_new_errors_fail_the_wait_for_a_pause(
+    project, shop, monkeypatch, earlier_s, exit_code
+):
+    deploy(project, "v1", labels=CANARY)
+    started_ns = shop.clock.now_ns()
+    report_errors(shop, earlier_s)
+    monkeypatch.setattr(
+        waiting.time, "sleep", lambda _: report_errors(shop, 1, started_ns=started_ns)
+    )
+
+    output = deploy(project, "v2", "--until-paused", exit_code, CANARY)
+
+    assert ("Requests to shop_web are failing" in output) == bool(exit_code)
+    assert shop.revision.State == "paused"
+
+
 @pytest.mark.parametrize(
     ("has_traffic", "is_broken"), [(True, True), (True, False), (False, False)]
 )
