@@ -133,6 +133,8 @@ class ImageChoice:
             remedy = "deploy this build there first, with `replicas: 0` if necessary"
             if SCHEDULE.is_set(service.Labels):
                 remedy += ". A preview has a scheduled job only if its own overlay sets `schedule`"
+            elif service.Mode.ReplicatedJob is not None:
+                remedy += ". A preview has a smoke test only if its overlay sets `rollout.strategy`"
             raise Conflict(f"the file builds its image, but {reason}: {remedy}")
         if own.digest:
             return service

@@ -18,6 +18,7 @@ from skep.client.builds.core.promotion import (
     pin_member_base,
 )
 from skep.client.builds.plan import explain_build
+from tests.unit.manager.orchestrator.core.world import job
 
 NEW, OLD = f"@sha256:{'a' * 64}", f"@sha256:{'b' * 64}"
 PULLED = ReleasedImage(Image=f"postgres:17{NEW}", Platforms=[Platform("amd64", "linux")])
@@ -124,7 +125,14 @@ def test_other_or_unknown_commit_is_refused(commits):
         choose(commits, "1234567")
 
 
-def test_refusal_says_how_a_preview_gets_a_scheduled_job():
+@pytest.mark.parametrize(
+    ("labels", "remedy"),
+    [
+        ({"skep.schedule": "@daily"}, "only if its own overlay sets `schedule`"),
+        ({}, "a smoke test only if its overlay sets `rollout.strategy`"),
+    ],
+)
+def test_refusal_says_how_a_preview_gets_a_job(labels, remedy):
     release = RunningRelease(Stack="test", ClusterID="", Images={"web": BUILT})
     choice = ImageChoice(
         release=release, deployed={}, built=["shop_web", "shop_cron"], platforms={}
@@ -132,9 +140,9 @@ def test_refusal_says_how_a_preview_gets_a_scheduled_job():
     web = ServiceSpec(
         Name="shop_web", TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="a"))
     )
-    cron = replace(web, Name="shop_cron", Labels={"skep.schedule": "@daily"})
+    cron = replace(web, Name="shop_cron", Labels=labels, Mode=job(1))
 
-    with pytest.raises(PromotionRefused, match="only if its own overlay sets `schedule`"):
+    with pytest.raises(PromotionRefused, match=remedy):
         choice.pin_services(StackSpec(Name="shop", Services=[web, cron]))
 
 
