@@ -33,16 +33,21 @@ def parse_since(text: str) -> str:
     return f"{max(since_s, 0):.6f}"
 
 
-def parse_point_in_time(text: str, now_s: float = 0) -> str:
+def parse_age_ns(text: str) -> int | None:
+    """Convert a duration before now, such as `2h` or `2h ago`; return None for any other text."""
+    return parse_duration(text.strip().removesuffix(" ago"))
+
+
+def parse_point_in_time(text: str) -> str:
     """Convert a time, or a duration before now, to RFC 3339. Errors: ArgumentTypeError.
 
     A time without a zone is local. One without a fraction stands for the end of its second, so
-    that a time copied from a listing includes the listed object. `now_s` replaces the local clock.
+    that a time copied from a listing includes the listed object.
     """
     stripped = text.strip()
     try:
-        if (duration_ns := parse_duration(stripped.removesuffix(" ago"))) is not None:
-            moment = datetime.fromtimestamp((now_s or time.time()) - duration_ns / 1e9, UTC)
+        if (duration_ns := parse_age_ns(text)) is not None:
+            moment = datetime.fromtimestamp(time.time() - duration_ns / 1e9, UTC)
         elif _UNIX_TIME.fullmatch(stripped) and len(stripped) > len("YYYYMMDD"):
             moment = datetime.fromtimestamp(float(stripped), UTC)
         else:

@@ -10,18 +10,24 @@ from manager.data.restores.snapshots import find_repository, read_snapshots
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.tunnel.tunnels import OpenStream
-from skep.api.errors import Conflict
+from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
+from skep.process.times import to_api_time
 
 
 async def restore_volume(
-    env: ClusterEnv, open_stream: OpenStream, request: VolumeRestoreRequest
+    env: ClusterEnv, open_stream: OpenStream, request: VolumeRestoreRequest, age_ns: int = 0
 ) -> RestorePlan:
     """Choose a volume's data and its node, and start the restore unless it is a dry run.
 
+    age_ns:  sets `At` by the cluster's time, since other machines' clocks may be wrong.
     Errors:  InvalidArgument, NotFound, Conflict, PermissionDenied.
     """
+    if age_ns < 0:
+        raise InvalidArgument("the age of a snapshot cannot be negative")
+    if age_ns:
+        request = replace(request, At=to_api_time(max(env.store.now_ns() - age_ns, 1)))
     check_request(request)
     snapshots: list[StoredSnapshot] = []
     problems: list[str] = []

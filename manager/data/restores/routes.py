@@ -47,17 +47,23 @@ async def get_snapshots(request: Request, env: Cluster, query: Query) -> JsonRes
 
 
 @router.post(
-    "/cluster/volume-restores", openapi_extra=describe(RestorePlan, request=VolumeRestoreRequest)
+    "/cluster/volume-restores",
+    openapi_extra=describe(
+        RestorePlan,
+        request=VolumeRestoreRequest,
+        query={"age": (int, "Nanoseconds before the cluster's time; replaces `At`.")},
+    ),
 )
 async def post_restore(
     request: Request,
     env: Cluster,
+    query: Query,
     restore: Annotated[VolumeRestoreRequest, body(VolumeRestoreRequest)],
 ) -> JsonResponse:
     """Start restoring a volume from a snapshot or from a kept copy."""
     annotate_request(request.scope, env, [restore.As or restore.Volume])
     annotate(request.scope, replace=restore.Replace, dry_run=restore.DryRun)
-    plan = await restore_volume(env, request.app.state.open_stream, restore)
+    plan = await restore_volume(env, request.app.state.open_stream, restore, query.integer("age"))
     annotate(request.scope, stack=plan.Stack, restored=[*_describe_volumes([plan])])
     return JsonResponse(plan)
 

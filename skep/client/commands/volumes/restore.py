@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from skep.api.progress import human_size
 from skep.api.types.restores import (
@@ -23,12 +23,10 @@ from skep.api.types.volume_operations import (
 from skep.client.command import Command, UsageError
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations
 from skep.client.connection.api_client import ApiClient, connect
-from skep.client.connection.objects import fetch_if_allowed
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_error, print_lines, print_warnings
-from skep.client.times import format_age_s, format_time, parse_point_in_time
-from skep.process.times import SECOND_NS, from_api_time
+from skep.client.times import format_age_s, format_time, parse_age_ns, parse_point_in_time
 
 _HEADINGS: Final = ("ID", "VOLUME", "TIME", "AGE", "SIZE", "KIND", "REPOSITORY")
 _SHORT_ID_LENGTH: Final = 8
@@ -185,12 +183,6 @@ def _check_time(text: str) -> str:
     return text
 
 
-def _fetch_time_s(api: ApiClient) -> float:
-    """Return the manager's time, or 0. The cluster checks that clock, but not the client's."""
-    info = fetch_if_allowed(api, "/info", dict[str, Any])
-    return from_api_time(info["SystemTime"]) / SECOND_NS if info else 0
-
-
 def _restore(args: argparse.Namespace) -> ExitCode:
     api = connect(args)
     for flag in ("snapshot", "from_copy", "name", "node", "cluster"):
@@ -199,7 +191,7 @@ def _restore(args: argparse.Namespace) -> ExitCode:
             raise UsageError(f"--{'as' if flag == 'name' else flag.replace('_', '-')} is empty")
     request = VolumeRestoreRequest(
         Volume=args.volume,
-        At=parse_point_in_time(args.at, _fetch_time_s(api)) if args.at else "",
+        At=parse_point_in_time(args.at) if args.at else "",
         Snapshot=args.snapshot or "",
         Copy=args.from_copy or "",
         Cluster=args.cluster or "",
@@ -212,8 +204,15 @@ def _restore(args: argparse.Namespace) -> ExitCode:
         NoRollback=args.no_rollback,
         DryRun=args.dry_run,
     )
+    # The leader counts an age back from the cluster's time. A leader of 0.4.0 takes `At`.
+    age_ns = parse_age_ns(args.at or "")
+    query = {"age": str(age_ns)} if age_ns else {}
     plan = api.post(
-        "/cluster/volume-restores", RestorePlan, body=request, timeout_s=RESPONSE_TIMEOUT_S
+        "/cluster/volume-restores",
+        RestorePlan,
+        query=query,
+        body=request,
+        timeout_s=RESPONSE_TIMEOUT_S,
     )
     print_plan(args, plan)
     return follow_restores(args, api, [plan])

@@ -9,11 +9,12 @@ from skep.api.access.principal import SYSTEM
 from skep.api.access.request import AccessRequest, AuditAnnotations
 from skep.api.access.table import find_operation
 from skep.api.http.principals import ACCESS_KEY
+from skep.api.http.query import Arguments
 from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
 
-def audit(world, route, path, body):
+def audit(world, route, path, *arguments):
     annotations = AuditAnnotations()
     access = AccessRequest(find_operation("POST", path)[0], SYSTEM, annotations=annotations)
     request = SimpleNamespace(
@@ -24,7 +25,7 @@ def audit(world, route, path, body):
             )
         ),
     )
-    world.call(route(request, world.env, body))
+    world.call(route(request, world.env, *arguments))
     return annotations
 
 
@@ -32,7 +33,7 @@ def test_record_of_a_restore_names_both_volumes_and_the_snapshot(world) -> None:
     snapshot = world.back_up("shop_pg")
     body = VolumeRestoreRequest(Volume="shop_pg", As="cart_pg", Node="w2")
 
-    record = audit(world, post_restore, "/cluster/volume-restores", body)
+    record = audit(world, post_restore, "/cluster/volume-restores", Arguments([]), body)
 
     assert (record.name, record.stack) == ("cart_pg", "cart")
     assert record.details == {"restored": [f"cart_pg on host-w2 from shop_pg@{snapshot.ID[:8]}"]}

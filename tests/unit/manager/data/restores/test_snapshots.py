@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from manager.data.restores.restore import restore_volume
 from skep.api.errors import Conflict, NotFound
+from skep.api.types.restores import VolumeRestoreRequest
 from skep.api.types.volume_steps import ListSnapshots
 from skep.process.times import HOUR_NS, to_api_time
 from tests.unit.manager.access.admission.harness import refused
@@ -26,6 +28,16 @@ def test_time_selects_the_newest_snapshot_that_is_not_later(world) -> None:
     assert choose(world, At=to_api_time(now_ns - 4 * HOUR_NS)) == (old.ID, [])
     with pytest.raises(NotFound, match="no backup that is old enough: the oldest is from"):
         choose(world, At=to_api_time(now_ns - 6 * HOUR_NS))
+
+
+def test_age_counts_back_from_the_clusters_time(world) -> None:
+    old, _ = (world.back_up("shop_pg", age_h=hours) for hours in (5, 1))
+    wrong_time = to_api_time(world.env.store.now_ns() + 70 * HOUR_NS)
+    request = VolumeRestoreRequest(Volume="shop_pg", At=wrong_time, Replace=True, DryRun=True)
+
+    plan = world.call(restore_volume(world.env, world.leader.tunnels.open, request, 2 * HOUR_NS))
+
+    assert [volume.Snapshot.ID for volume in plan.Volumes] == [old.ID]
 
 
 def test_time_without_nanoseconds_includes_the_snapshot_that_it_was_copied_from(world) -> None:
