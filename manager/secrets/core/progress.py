@@ -92,7 +92,7 @@ def _assess_service(
         IsPending=has_outdated_tasks
         or (previous is not None and references_any(previous.TaskTemplate, other_ids))
         or (is_password and state is not RotationState.DONE),
-        IsRefused=is_password and _has_refused_password(tasks, other_ids),
+        IsRefused=_has_refused_password(tasks, other_ids),
         IsLockedOut=state in _FAILED_STATES and _has_locked_out_task(view, tasks, other_ids),
     )
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject, suggest_ps_command
@@ -11,6 +13,8 @@ from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
+
+_INVALID_REASONS: Final = frozenset({TaskReason.CREDENTIALS_EXPIRED, TaskReason.PASSWORD_REFUSED})
 
 
 def check_credentials(view: View, service: Service) -> list[Finding]:
@@ -26,8 +30,8 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     errors = [*errors_by_task.values()]
     if is_updating(service) and not is_update_paused(service):
         errors = [error for error in errors if not _is_password_pending(error)]
-    if expired := [e for e in errors if TaskReason.CREDENTIALS_EXPIRED in parse_task_error(e)]:
-        level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
+    if invalid := [error for error in errors if _INVALID_REASONS & parse_task_error(error)]:
+        level, message = Level.ERROR, f"{len(invalid)} of its tasks lack credentials: {invalid[0]}"
     elif errors:
         level = Level.WARNING
         message = f"the credentials of {len(errors)} of its tasks are at risk: {errors[0]}"

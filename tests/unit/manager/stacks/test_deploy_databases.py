@@ -121,6 +121,18 @@ def test_refused_rotation_halts_and_clients_keep_the_valid_password(shop):
     assert (list_keys(shop, "db"), list_states(shop)) == ([b"old"], [R.DONE] * 2)
 
 
+def test_settings_that_end_the_password_count_as_refused_and_as_an_error(shop):
+    db = with_container(database(secrets=("shop_key",)), Env=["POSTGRES_PASSWORD=fixed"])
+    deploy_slow_database(shop, stack(db, key=b"old settings"))
+    rotate(shop, b"new settings")
+
+    refuse_password(shop)
+
+    status = inspect_rotation(shop.view, SECRET, "shop_key", shop.env.store.now_ns())
+    assert [(service.State, service.IsRefused) for service in status.Services] == [(R.HALTED, True)]
+    assert [finding.Level for finding in check_credentials(shop.view, shop.get("db"))] == ["error"]
+
+
 def list_locked_out(shop):
     status = inspect_rotation(shop.view, SECRET, "shop_key", shop.env.store.now_ns())
     return [service.Service for service in status.Services if service.IsLockedOut]
