@@ -56,7 +56,7 @@ class TrafficVerdicts:
         self.last_request_ns: dict[str, int] = {}
         """By service id, when the leader last heard of a request."""
         self.error_bursts: dict[str, TrafficProblem] = {}
-        """By service id, ongoing errors that have not lasted long enough to be a problem."""
+        """By service id, requests that hang, or have failed too briefly for an `ERROR_RATE`."""
         self.listeners: list[Callable[[], None]] = []
         self._problems: dict[str, tuple[TrafficProblem, ...]] = {}
         self._known: dict[str, frozenset[str]] = {}

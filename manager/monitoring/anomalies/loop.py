@@ -174,11 +174,11 @@ class AnomalyLoop:
         ]
         known = frozenset(reason for reason, judge in judges.items() if judge.detector.is_known)
         self._verdicts.put(service_id, problems, known)
-        if service.judge.errors.detector.is_pending:
-            errors = _describe(service.judge.errors, service.suspicions[ERROR_RATE], now_s)
+        self._verdicts.error_bursts.pop(service_id, None)
+        if service.judge.latency.is_hanging or service.judge.errors.detector.is_pending:
+            reason = SLOW_RESPONSES if service.judge.latency.is_hanging else ERROR_RATE
+            errors = _describe(judges[reason], service.suspicions[reason], now_s)
             self._verdicts.error_bursts[service_id] = errors
-        else:
-            self._verdicts.error_bursts.pop(service_id, None)
 
     async def _attribute(
         self, service_id: str, judge: ErrorJudge | LatencyJudge, suspicion: _Suspicion, now_s: float
@@ -220,7 +220,8 @@ def _describe(
         reason, level, slow_ms = ERROR_RATE, Level.ERROR, 0
         message = describe_errors(suspicion.burst, judge.baseline, *details)
     else:
-        reason, level, slow_ms = SLOW_RESPONSES, Level.WARNING, judge.baseline.slow_ms
+        reason, slow_ms = SLOW_RESPONSES, judge.baseline.slow_ms
+        level = Level.ERROR if judge.is_hanging else Level.WARNING
         message = describe_latency(suspicion.burst, judge.baseline, judge.abandoned, *details)
     recovered_s = suspicion.burst.recovered_s
     return TrafficProblem(

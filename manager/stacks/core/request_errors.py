@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from manager.reporting.traffic_verdicts import TrafficProblem, TrafficVerdicts
-from manager.stacks.core.watch import find_ongoing_errors, was_failing_earlier
+from manager.stacks.core.watch import find_ongoing_errors, is_ongoing, was_failing_earlier
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
@@ -39,8 +39,9 @@ def _find_errors(
 ) -> TrafficProblem | None:
     """Return a service's ongoing errors, even if `skep status` still takes them for a burst."""
     burst = verdicts.error_bursts.get(service.id)
-    problems = verdicts.problems if burst is None else {service.id: [burst]}
-    problem = find_ongoing_errors(problems, service, now_ns)
+    problem = find_ongoing_errors(verdicts.problems, service, now_ns)
+    if problem is None and burst is not None and is_ongoing(burst, now_ns):
+        problem = burst
     if problem and revision and revision.state is DeployState.PAUSED:
         # The canary of a fix runs beside the failing release, which only its promotion ends.
         return None if was_failing_earlier(revision, service, problem) else problem

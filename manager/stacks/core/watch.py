@@ -150,7 +150,7 @@ def find_ongoing_errors(
 ) -> TrafficProblem | None:
     """Return a service's raised error rate, unless its requests have stopped failing."""
     problem = _find_errors(problems, service)
-    return problem if problem and _is_ongoing(problem, now_ns) else None
+    return problem if problem and is_ongoing(problem, now_ns) else None
 
 
 def was_failing_earlier(revision: StackRevision, service: Service, problem: TrafficProblem) -> bool:
@@ -248,7 +248,7 @@ def _judge_errors(
     """Blame the release for errors that began after its start, and outlast every outage."""
     if was_failing_earlier(revision, service, problem):
         # A rollback would return to a failing release.
-        return Verdict(inconclusive=problem.message if _is_ongoing(problem, now_ns) else "")
+        return Verdict(inconclusive=problem.message if is_ongoing(problem, now_ns) else "")
     # A rollout aborts a canary that fails more than the old tasks. If it does not, both sides fail.
     if now_ns < problem.started_ns + DOUBT_NS and _began_with_canary(view, service, problem):
         return Verdict(inconclusive=problem.message)
@@ -261,7 +261,7 @@ def _judge_errors(
         find_disruption_end_ns(view, revision, service, now_ns),
     )
     # A problem outlasts its errors, and a release that has recovered needs no rollback.
-    if problem.last_ns >= since_ns + OUTAGE_DETECTION_NS and _is_ongoing(problem, now_ns):
+    if problem.last_ns >= since_ns + OUTAGE_DETECTION_NS and is_ongoing(problem, now_ns):
         return Verdict(failure=problem.message)
     return Verdict(inconclusive=problem.message)
 
@@ -275,7 +275,8 @@ def _is_before_deploy(time_ns: int, revision: StackRevision) -> bool:
     return time_ns < revision.meta.created_ns - _START_TOLERANCE_NS
 
 
-def _is_ongoing(problem: TrafficProblem, now_ns: int) -> bool:
+def is_ongoing(problem: TrafficProblem, now_ns: int) -> bool:
+    """Return whether a problem has affected requests just now."""
     return problem.last_ns >= now_ns - OUTAGE_DETECTION_NS
 
 

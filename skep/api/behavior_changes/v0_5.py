@@ -154,6 +154,11 @@ SERVICES_WITHOUT_TASKS: Final = _corrected(
     "is a change in progress for `skep status`, and a warning after 12 seconds",
     "is an error; after 8 seconds if the task was stopped on purpose",
 )
+HANGING_REQUESTS: Final = _corrected(
+    "a service whose clients nearly all give up without a response",
+    "has the warning `slow-responses` in `skep status`",
+    "has that finding as an error",
+)
 BROKEN_DISKS: Final = _corrected(
     "a node whose disk fails or hangs",
     "may stay `Ready` and the leader, and pass `skep status`",

@@ -28,6 +28,8 @@ _TAKEOVER_S: Final = 60.0
 _NOISY_RATE: Final = 0.002
 _CAUTION_S: Final = 3600.0
 _CHUNK_RESPONSES: Final = 100
+_HANGING_SHARE: Final = 0.75
+_MIN_HANGING_REQUESTS: Final = 5
 # A higher latency becomes normal once it has lasted as long as the past that it differs from.
 _MIN_ADAPTATION_S: Final = 3600.0
 _MAX_ADAPTATION_S: Final = 48 * 3600.0
@@ -77,6 +79,7 @@ class LatencyJudge:
         self.detector = Detector(Patience(min_s=20.0, max_s=300.0))
         self.failing_since_s: float | None = None
         self.abandoned = 0  # in the current burst
+        self._hanging_count = 0  # abandoned in the latest reports that had few responses
         self._held = LatencyBaseline()  # the responses of the current burst
         self._learning_since_s = next((end_s for end_s, c in past if c.requests), now_s)
         for end_s, latencies in _iter_chunks(past):
@@ -88,6 +91,11 @@ class LatencyJudge:
             elif self._has_become_normal(self.failing_since_s, end_s):
                 self._learn_held()
         self._held = LatencyBaseline()
+
+    @property
+    def is_hanging(self) -> bool:
+        """Whether most clients now give up without a response, which makes a burst an outage."""
+        return self.detector.is_suspect and self._hanging_count >= _MIN_HANGING_REQUESTS
 
     def count_hits(self, count: RequestCount) -> tuple[int, int]:
         """Return the number of slow requests, and of all. An abandoned request counts as slow."""
@@ -106,13 +114,15 @@ class LatencyJudge:
             self.detector.add(hits, trials, SLOW_LIMIT, now_s)
             (baseline if self.detector.burst is None else self._held).add(count.latencies)
             self.abandoned += 0 if self.detector.burst is None else count.abandoned
+            is_hanging = count.abandoned >= _HANGING_SHARE * trials
+            self._hanging_count = self._hanging_count + count.abandoned if is_hanging else 0
 
     def decide(self, now_s: float) -> None:
         """Begin or end a problem, and learn from a burst that was none."""
         if ended := self.detector.decide(now_s):
             if ended.reported_s is None:
                 self.baseline.add(self._held.buckets)
-            self._held, self.abandoned = LatencyBaseline(), 0
+            self._held, self.abandoned, self._hanging_count = LatencyBaseline(), 0, 0
         elif (burst := self.detector.problem) and self._has_become_normal(burst.start_s, now_s):
             self._learn_held()
 

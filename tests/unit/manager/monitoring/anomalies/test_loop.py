@@ -237,3 +237,16 @@ async def test_burst_is_published_until_it_ends_or_is_a_problem(
     problems = await leader.serve(5, t1=count(25, later_errors))
 
     assert (len(problems), leader.verdicts.error_bursts) == (problem_count, {})
+
+
+@pytest.mark.parametrize(("task_count", "level"), [(2, "warning"), (4, "error")])
+async def test_service_is_an_error_while_most_requests_hang(leader, task_count, level):
+    await leader.serve(60)
+    hanging = {task.id: RequestCount(abandoned=25) for task in TASKS[:task_count]}
+
+    await leader.serve(5, **hanging)
+    assert ("web" in leader.verdicts.error_bursts) is (level == "error")
+    assert [problem.level for problem in await leader.serve(30, **hanging)] == [level]
+
+    assert [problem.level for problem in await leader.serve(5)] == ["warning"]
+    assert leader.verdicts.error_bursts == {}
