@@ -14,7 +14,7 @@ from manager.stacks.core.ended_standby_copies import iter_standby_hazards
 from manager.stacks.core.first_starts import iter_first_start_hazards
 from manager.stacks.core.hazards.addresses import Specs, iter_host_hazards, iter_public_hazards
 from manager.stacks.core.hazards.checkout import find_checkout_hazard
-from manager.stacks.core.hazards.databases import iter_database_hazards
+from manager.stacks.core.hazards.databases import iter_database_hazards, iter_storage_hazards
 from manager.stacks.core.hazards.mounts import iter_mount_hazards, iter_removal_hazards
 from manager.stacks.core.hazards.passwords import (
     iter_lockout_hazards,
@@ -61,6 +61,8 @@ def add_deploy_hazards(
         before = _hide_unreadable(changeset, rights, before)
         after = _hide_unreadable(changeset, rights, after)
     _add_data_hazards(changeset, before, after)
+    for name, spec in after.items():
+        changeset.hazards += iter_storage_hazards(before.get(name), spec)
     _review_password_changes(changeset, before, after)
     removed = [s for n, s in before.items() if n not in after and n not in changeset.successors]
     changeset.hazards += iter_removal_hazards(tx, removed, after.values())

@@ -56,6 +56,12 @@ class DeclaredDatabase(Struct, frozen=True):
         return clean_target(path) if path.startswith("/") else self.recipe.path
 
     @property
+    def is_outside_volumes(self) -> bool:
+        """Whether `path` is neither on a mount nor in the official image's own volume."""
+        is_default = bool(self.recipe.path) and is_within(self.path, self.recipe.path)
+        return not is_default and self._find_mount(self.path) is None
+
+    @property
     def passwords(self) -> tuple[str, ...]:
         """The variables whose values each task tests with a login."""
         return () if self.find_login_obstacle() else self.recipe.passwords

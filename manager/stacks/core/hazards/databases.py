@@ -20,6 +20,7 @@ from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
+from skep.api.recipes.declared import find_database
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -34,6 +35,8 @@ _INIT_VARIABLES: Final = {
 }
 _DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
 _DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
+_REDIS: Final = re.compile(r"redis|valkey")
+_OPTION: Final = re.compile(r"""--([a-z]+)(?:[\s'"]+([\w.][\w.-]*))?""")
 
 
 def is_init_variable(name: str) -> bool:
@@ -77,7 +80,7 @@ def compare_databases(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Da
 
 
 def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
-    """Yield a blocking hazard for another data directory, and for other initial settings."""
+    """Yield a blocking hazard for other data files, and for other initial settings."""
     if (change := compare_databases(tx, old, new)) is None:
         return
     before, after = change.before, change.after
@@ -90,6 +93,8 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
             f"{setting} names another data directory, so the database starts without its data",
             f"revert the change to {setting}, or move the files first",
         ).as_blocking(old_directory, new_directory)
+    elif _REDIS.search(f"{change.identity} {_join_command(new)}"):
+        yield from _iter_redis_hazards(old, new)
     adopted = [name for name in list_managed_passwords(new) if after.get(name)]
     if adopted and not list_managed_passwords(old):
         yield Hazard(
@@ -118,6 +123,49 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
         ).as_blocking(*names, _digest_values(tx, new, names))
 
 
+def iter_storage_hazards(old: ServiceSpec | None, new: ServiceSpec) -> Iterator[Hazard]:
+    """Yield a hazard for a declared database that begins to keep its files on no volume."""
+    path = _find_unmounted_path(new)
+    if path and (old is None or _find_unmounted_path(old) != path):
+        yield build_data_hazard(
+            new.Name,
+            f"its database is at {path}, on no volume, so each restart or backup erases it",
+            "mount a volume there, unless its image declares one",
+        )
+
+
+def _find_unmounted_path(spec: ServiceSpec) -> str:
+    database = find_database(spec.TaskTemplate, spec.Labels)
+    return database.path if database and database.is_outside_volumes else ""
+
+
+def _iter_redis_hazards(old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
+    """Redis starts empty without the one file that it loads, and later overwrites the others."""
+    before, after = (dict(_OPTION.findall(_join_command(spec))) for spec in (old, new))
+    written = [_get_loaded_file(before)]
+    if before.get("save") != "":  # it then writes a snapshot when it stops
+        written.append(_get_loaded_file(before | {"appendonly": "no"}))
+    if (file := _get_loaded_file(after)) not in written:
+        yield build_data_hazard(
+            new.Name,
+            f"its new command loads {file}, so the server starts without the data in {written[0]}",
+            "first let the running server write that file, as with `redis-cli config set "
+            "appendonly yes`, and wait until it has finished",
+        ).as_blocking(written[0], file)
+
+
+def _get_loaded_file(options: Mapping[str, str]) -> str:
+    if options.get("appendonly", "").lower() != "yes":
+        return options.get("dbfilename", "dump.rdb")
+    folder = options.get("appenddirname", "appendonlydir")
+    return f"{folder}/{options.get('appendfilename', 'appendonly.aof')}"
+
+
+def _join_command(spec: ServiceSpec) -> str:
+    container = spec.TaskTemplate.ContainerSpec
+    return " ".join([*container.Command, *container.Args]) if container else ""
+
+
 def _digest_values(tx: Transaction, spec: ServiceSpec, names: list[str]) -> str:
     # A driver may give each request another value, which no name could accept.
     secrets = filter(None, map(tx.secrets.get, list_secret_and_config_ids(spec.TaskTemplate)))
@@ -144,9 +192,7 @@ def _guess_kind(spec: ServiceSpec, variables: Mapping[str, str]) -> str:
 
 
 def _find_directory(spec: ServiceSpec, variables: Mapping[str, str], identity: str) -> str:
-    container = spec.TaskTemplate.ContainerSpec
-    command = " ".join([*container.Command, *container.Args]) if container else ""
-    if option := _DATA_OPTION.search(command):
+    if option := _DATA_OPTION.search(_join_command(spec)):
         return clean_target(option[1])
     is_postgres = _POSTGRES.search(identity)
     return clean_target(variables.get("PGDATA") or _DEFAULT_PGDATA) if is_postgres else ""

@@ -1,5 +1,7 @@
 """A declared database gets backups, one writer, and a new password before its clients do."""
 
+import shlex
+
 import pytest
 from msgspec.structs import replace
 
@@ -434,3 +436,36 @@ def test_declaration_with_a_new_password_has_no_contradicting_hazards(shop):
 
     assert "a rollback would not set the former password again" in messages
     assert "first start" not in messages
+
+
+def redis(options, kind="redis"):
+    db = database(kind, volume("rows", "/data"))
+    return stack(with_container(db, Image="redis:8", Args=shlex.split(options)))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "kind", "count"),
+    [
+        ("", "redis-server --appendonly yes", "redis", 1),
+        ("", """sh -c 'exec redis-server --appendonly "yes"'""", "", 1),
+        ("", "--dbfilename other.rdb", "redis", 1),
+        ("--appendonly yes", "--appendonly yes --appenddirname log", "redis", 1),
+        ("--save '' --appendonly yes", "", "redis", 1),
+        ("--appendonly yes", "", "redis", 0),
+        ("--appendonly yes", "--maxmemory 1g --appendonly yes", "redis", 0),
+        ("", "--appendonly no", "redis", 0),
+    ],
+)
+def test_command_with_which_redis_starts_empty_blocks_the_deploy(shop, old, new, kind, count):
+    shop.deploy(redis(old, kind))
+
+    blocking = [hazard.Message for hazard in shop.plan(redis(new, kind)).Hazards if hazard.Name]
+
+    assert ["starts without the data" in message for message in blocking] == [True] * count
+
+
+@pytest.mark.parametrize(("folder", "count"), [("/srv", 1), ("/files/db", 0), ("/data", 0)])
+def test_database_on_no_volume_is_a_hazard(shop, folder, count):
+    hazards = shop.plan(redis(f"--dir {folder}")).Hazards
+
+    assert sum("on no volume" in hazard.Message for hazard in hazards) == count
