@@ -148,9 +148,9 @@ def judge_watch(
 def find_ongoing_errors(
     problems: TrafficProblems, service: Service, now_ns: int
 ) -> TrafficProblem | None:
-    """Return a service's raised error rate, unless its requests have stopped failing."""
-    problem = _find_errors(problems, service)
-    return problem if problem and is_ongoing(problem, now_ns) else None
+    """Return the problem of a service whose requests still fail or hang."""
+    errors = (p for p in problems.get(service.id, ()) if p.level is FindingLevel.ERROR)
+    return next((problem for problem in errors if is_ongoing(problem, now_ns)), None)
 
 
 def was_failing_earlier(revision: StackRevision, service: Service, problem: TrafficProblem) -> bool:

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.deploys import check_stacks
-from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from manager.reporting.traffic_verdicts import ERROR_RATE, SLOW_RESPONSES, TrafficProblem
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
@@ -62,13 +62,20 @@ def list_findings(shop: Shop) -> list[tuple[str, str]]:
 
 
 def report_errors(
-    shop: Shop, seconds: int, *, started_ns=0, recovered_ns=0, name="web", task_id=""
+    shop: Shop,
+    seconds: int,
+    *,
+    started_ns=0,
+    recovered_ns=0,
+    name="web",
+    task_id="",
+    reason=ERROR_RATE,
 ) -> None:
     """Let time pass, while the leader finds that a service's requests fail."""
     started_ns, stored = started_ns or shop.clock.now_ns(), shop.get(name)
     for _ in range(seconds):
         problem = TrafficProblem(
-            reason=ERROR_RATE,
+            reason=reason,
             level=FindingLevel.ERROR,
             started_ns=started_ns,
             last_ns=shop.clock.now_ns(),
@@ -529,3 +536,13 @@ def test_only_an_ongoing_crash_loop_excuses_the_same_error(shop, run_s, error, b
     shop.wait(200)
 
     assert shop.settle() == state
+
+
+def test_release_whose_requests_hang_neither_passes_nor_rolls_back(shop: Shop) -> None:
+    shop.deploy(release("v1"))
+    shop.deploy(release("v2"))
+    shop.wait(270)
+
+    report_errors(shop, 40, reason=SLOW_RESPONSES)
+
+    assert list_results(shop)[-1] == (DeployState.DEPLOYED, WatchState.CANCELLED)
