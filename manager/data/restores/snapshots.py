@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 
+from manager.data.backups.core.retention import is_in_future
 from manager.data.core.locations import UnknownVolume, locate_data, may_list
 from manager.data.operations.steps import run_step
 from manager.data.repositories.core.access import (
@@ -92,8 +93,15 @@ async def read_snapshots(
         problems.append(problem)
         snapshots = snapshots.Snapshots
     old_node = "" if has_engine_0_5(node) else node.display_name
+    now_ns = env.store.now_ns()
     stored = [
-        StoredSnapshot(s, repository.secret, repository.owner, old_node=old_node)
+        StoredSnapshot(
+            s,
+            repository.secret,
+            repository.owner,
+            old_node=old_node,
+            is_in_future=is_in_future(s, now_ns),
+        )
         for s in snapshots
         if s.Volume
     ]

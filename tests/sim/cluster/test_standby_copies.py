@@ -4,10 +4,13 @@ import asyncio
 
 import pytest
 
+from manager.data.backups.core.records import record_success
+from manager.state.objects.backup import GoodBackup
 from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.gallery import GALLERY, PHOTOS, SHARED, STANDBY, TAKEOVER, Gallery
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.oracle import Oracle
+from tests.sim.cluster.test_clocks import get_store
 from tests.sim.cluster.world import wait_until
 
 pytestmark = pytest.mark.slow
@@ -263,3 +266,26 @@ async def test_takeover_does_not_undo_a_restore(cluster):
 
     assert cluster.list_running(GALLERY) == []
     assert "has a complete copy" in (await gallery.read_problems())["takeover-blocked"]
+
+
+@simulated(1, 2)
+async def test_recovery_from_a_copy_names_the_backup_from_before_a_shrinkage(cluster):
+    gallery = await install_on_worker(cluster, STANDBY, BACKUPS)
+
+    def record_backups(tx):
+        for name, size_bytes in (("full", 10**6), ("shrunken", 100)):
+            backup = GoodBackup(
+                time_ns=tx.now_ns,
+                snapshot_id=name,
+                repository="backups",
+                repository_id="",
+                size_bytes=size_bytes,
+            )
+            record_success(tx, PHOTOS, "gallery", backup)
+
+    await get_store(cluster).update(record_backups)
+    await asyncio.sleep(30)
+
+    group = await recover(cluster, gallery.home)
+
+    assert sum("--replace --snapshot full`" in warning for warning in group["Warnings"]) == 1

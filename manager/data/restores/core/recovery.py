@@ -243,6 +243,7 @@ def _choose_source(
         messages.append(_offer_copy(state, request, copy, backup))
     elif standby:
         plan.Warnings.extend(list_losses(source, standby, request.node_name))
+        plan.Warnings.extend(_describe_shrinkage(state, source, owner))
         place = MovedCopy(f"the standby copy of {source}", standby.node_id, standby.source.time_ns)
         return define_from_standby(state, group, source, owner, standby), place
     elif stored and not (stored.snapshot.IsDump and _can_stay_behind(group)):
@@ -258,6 +259,18 @@ def _choose_source(
             else f"{lack}; no service mounts it any more"
         )
     return None
+
+
+def _describe_shrinkage(state: State, source: str, owner: str) -> list[str]:
+    """Return a warning for a standby copy that may share the loss which the backups show."""
+    record = find_backup_record(state, source, owner)
+    if record is None or record.last_full is None:
+        return []
+    return [
+        f"the backups of {source} have shrunk, so its standby copy may lack data too: `skep volume "
+        f"restore {source} --replace --snapshot {record.last_full.snapshot_id[:8]}` restores the "
+        "last full backup"
+    ]
 
 
 def _describe_newer_backup(state: State, source: str, owner: str, offer: StandbyOffer) -> str:

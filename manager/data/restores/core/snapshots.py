@@ -22,6 +22,7 @@ from manager.state.queries.data_owners import (
 )
 from manager.state.queries.previews import get_preview_id
 from manager.state.queries.volume_ids import VolumeID, find_backup_record, is_backup_outdated
+from manager.state.queries.volume_operations import are_backups_paused
 from manager.state.refs import get_cluster
 from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
@@ -47,6 +48,7 @@ class StoredSnapshot(Struct, frozen=True):
     old_node: the node that has listed it, if that node leaves out unreadable snapshots silently.
     others:   the other snapshots of its set.
     missing:  the volumes of its set that have no snapshot.
+    is_in_future:  a wrong clock has dated it.
     """
 
     snapshot: Snapshot
@@ -56,6 +58,7 @@ class StoredSnapshot(Struct, frozen=True):
     old_node: str = ""
     others: tuple[StoredSnapshot, ...] = ()
     missing: tuple[str, ...] = ()
+    is_in_future: bool = False
 
     @property
     def id(self) -> str:
@@ -241,8 +244,9 @@ def choose_snapshot(
         candidates = _select_cluster(request, snapshots)
         if not request.Cluster:
             candidates = _select_scope(state, request.Volume, candidates, owner)
-        candidates = [*_select_until(request, candidates)]
+        candidates, skipped = _skip_postdated(state, _select_until(request, candidates))
         chosen, warnings = _choose_newest(_select_whole(request, candidates))
+        warnings += skipped
         if candidates[-1].missing:
             warnings.append(f"{_describe_gap(candidates[-1])}, and was skipped")
         warnings += _compare_with_record(state, request, snapshots, chosen)
@@ -258,6 +262,10 @@ def choose_snapshot(
     # Images declare volumes that always stay empty.
     if chosen.is_set_empty or (chosen.is_empty and not all(s.is_empty for s in snapshots)):
         warnings.append(f"the snapshot {chosen.short_id} of {request.Volume} holds no data")
+    if chosen.is_in_future:
+        warnings.append(
+            f"the snapshot {chosen.short_id} is dated in the future: its age is unknown"
+        )
     if chosen.origin:
         warnings.append(f"another cluster has taken the snapshot {chosen.short_id}")
     return SnapshotChoice(chosen, warnings)
@@ -402,6 +410,20 @@ def _select_until(
             f"{snapshots[0].snapshot.Time[:19].replace('T', ' ')} UTC"
         )
     return [stored for stored in snapshots if stored.time_ns <= until_ns]
+
+
+def _skip_postdated(
+    state: State, snapshots: Sequence[StoredSnapshot]
+) -> tuple[list[StoredSnapshot], list[str]]:
+    """Leave out the snapshots that only a wrong clock has put after the last good backup."""
+    record = find_backup_record(state, *snapshots[-1].volume_id)
+    last_id = record.last_good.snapshot_id if record and record.last_good else ""
+    last = next((stored for stored in snapshots if stored.id == last_id), None)
+    if last is None or are_backups_paused(state):  # a restored cluster lacks the later records
+        return [*snapshots], []
+    kept = [s for s in snapshots if not s.is_in_future or s.time_ns <= last.time_ns]
+    warning = f"the snapshot {snapshots[-1].short_id} is dated in the future, and was skipped"
+    return kept, [warning] if len(kept) < len(snapshots) else []
 
 
 def _select_whole(

@@ -78,3 +78,16 @@ def test_old_node_lists_only_as_a_last_resort_and_proves_only_the_last_good_back
         choose(world)
     record(world, monday)
     assert choose(world) == (monday.ID, [])
+
+
+def test_snapshot_from_a_wrong_clock_does_not_displace_a_later_backup(world):
+    home = world.run(app("db", volume("shop_pg")))
+    record(world, postdated := world.back_up("shop_pg", age_h=-72))
+    subject = f"the snapshot {postdated.ID[:8]} is dated in the future"
+    assert choose(world) == (postdated.ID, [f"{subject}: its age is unknown"])
+
+    record(world, later := world.back_up("shop_pg"))
+
+    assert choose(world) == (later.ID, [f"{subject}, and was skipped"])
+    world.lose(home)
+    assert [v.Snapshot.ID for v in world.recover(home).Groups[0].Volumes] == [later.ID]
