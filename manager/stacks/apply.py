@@ -31,7 +31,12 @@ from manager.stacks.secrets_and_configs import (
     put_secret_or_config,
     restore_secret_or_config,
 )
-from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
+from manager.stacks.services import (
+    defer_smoke_tests,
+    put_service,
+    restore_service,
+    with_current_secrets_and_configs,
+)
 from manager.stacks.variables import keep_variables, review_variables
 from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.objects.config import Config
@@ -156,6 +161,7 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
         return  # each service would report the rejected secret as missing
     services = [SavedService(s, request.RegistryAuth.get(s.Name, "")) for s in spec.Services]
     _write_services(changeset, services, put_service)
+    defer_smoke_tests(changeset)
     check_new_versions(changeset)
 
 

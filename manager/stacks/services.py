@@ -10,6 +10,7 @@ from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.overlap import keep_unset_order
 from manager.orchestrator.core.spec_versions import keep_count, with_new_spec
 from manager.orchestrator.core.updater import is_updating
+from manager.orchestrator.core.wanted_slots import is_smoke_test
 from manager.rollouts.core.changes import store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.secrets.core.revocations import (
@@ -35,7 +36,7 @@ from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
-from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS
+from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS, SMOKE_RUNS
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
@@ -109,6 +110,15 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     strategy = "" if rollout is None else get_strategy_name(rollout)
     changeset.record("service", spec.Name, "update", fields, strategy)
     changeset.watch(service.id)
+
+
+def defer_smoke_tests(changeset: Changeset) -> None:
+    """Skip the runs that writing smoke tests has started: only a rollout has tasks to test."""
+    services = changeset.tx.services
+    for watched in changeset.watched if changeset.defaults.includes(SMOKE_RUNS) else ():
+        service = services.find(name=watched.name)
+        if service and service.job and is_smoke_test(changeset.tx, service):
+            services.update(_with_run_skipped(service))
 
 
 def restore_service(changeset: Changeset, saved: SavedService) -> None:

@@ -29,11 +29,16 @@ def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
 
 def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
     """Return whether a job runs on a schedule, or as the smoke test of another service."""
+    return SCHEDULE.is_set(job.spec.Labels) or is_smoke_test(view, job)
+
+
+def is_smoke_test(view: View | Transaction, job: Service) -> bool:
+    """Return whether another service names a job as its smoke test."""
     tested_services = view.services.by(label=ROLLOUT_SMOKE.name)
     names = (
         (s.spec, ROLLOUT_SMOKE.read(s.spec.Labels)) for s in tested_services if not s.is_removed
     )
-    return SCHEDULE.is_set(job.spec.Labels) or any(
+    return any(
         (test := find_service(view, spec, name)) and test.id == job.id for spec, name in names
     )
 

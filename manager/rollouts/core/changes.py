@@ -13,6 +13,7 @@ from manager.orchestrator.core.canaries import list_rollout_nodes
 from manager.orchestrator.core.dirty import CanaryClassifier, differs_beyond_versions, is_dirty
 from manager.orchestrator.core.kept_secrets import keeps_secrets, with_canary_secrets
 from manager.orchestrator.core.reload_planning import is_reload
+from manager.rollouts.analysis.core.smoke import stop_smoke_test
 from manager.rollouts.core.history import with_result
 from manager.rollouts.core.machine import Verdict, apply_analysis
 from manager.rollouts.core.policy import RolloutPolicy, parse_rollout_policy
@@ -223,6 +224,7 @@ def _end_rollout(
 
 
 def _mark_ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) -> Rollout:
+    stop_smoke_test(tx, rollout)
     ended = replace(rollout, state=state, reason=reason, share=0, since_ns=tx.now_ns)
     return with_result(tx, ended)
 

@@ -12,6 +12,7 @@ from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import find_latest, list_services
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.stacks import DeployState, FailingService, StackErrors
+from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 _DETECTION_NS: Final = 20 * SECOND_NS
@@ -30,6 +31,8 @@ def assess_requests(view: View, stack: str, verdicts: TrafficVerdicts, now_ns: i
         now_ns < verdicts.last_request_ns.get(service.id, 0) + MINUTE_NS for service in services
     )
     has_recent_run = any(now_ns < _find_run_end_ns(view, s) + _DETECTION_NS for s in services)
+    # Runs after the deploy's end must not prolong its wait.
+    has_recent_run &= revision is not None and now_ns < revision.meta.updated_ns + _DETECTION_NS
     is_undecided = has_recent_run and (has_traffic or verdicts.is_warming_up)
     return StackErrors(Services=failing, IsUndecided=is_undecided)
 
@@ -49,7 +52,8 @@ def _find_errors(
 
 
 def _find_run_end_ns(view: View, service: Service) -> int:
-    """Return when a job without a schedule has last ended; 0 for any other service."""
+    """Return when a job without a schedule has last succeeded; 0 for any other service."""
     if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return 0
-    return max((task.ended_ns for task in view.tasks.by(service=service.id)), default=0)
+    tasks = view.tasks.by(service=service.id)
+    return max((t.ended_ns for t in tasks if t.status.State is TaskState.COMPLETE), default=0)

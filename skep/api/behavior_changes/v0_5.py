@@ -49,6 +49,11 @@ FAILING_REQUESTS: Final = _stack_default(
     "exits with 0",
     "exits with 1, unless it has `--detach`",
 )
+SMOKE_RUNS: Final = _stack_default(
+    "the job of a smoke test",
+    "also runs when a deploy writes it, and is retried after its rollout's end",
+    "runs only during a rollout",
+)
 RENAMED_SERVERS: Final = _stack_default(
     "a new service with the port or host name of a service that `--prune` removes",
     "is refused",

@@ -67,9 +67,7 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
         rights.require("update", "service", stack, name)
         check_owner_unchanged("service", old, new)
         _admit_spec(review, stack, old, new)
-    elif old.id not in review.changes.get(ROLLOUTS.kind, ()) or not rights.allows(
-        "control", "rollout", stack
-    ):
+    elif not _follows_rollout(review, old, new) or not rights.allows("control", "rollout", stack):
         rights.require("control", "service", stack, name)
     review.service_ids.add(old.id)
 
@@ -94,6 +92,13 @@ def _find_stable_service(review: Review, old: Service) -> Service | None:
     if rollout is None or rollout.is_finished:
         return None
     return stable_service(review.tx, old, rollout)
+
+
+def _follows_rollout(review: Review, old: Service, new: Service) -> bool:
+    """Return whether a change comes from the service's rollout, or only stops a smoke test."""
+    rollout_ids = review.changes.get(ROLLOUTS.kind, ())
+    is_stopped = new.job is not None and new.job.is_waiting and old.spec == new.spec
+    return old.id in rollout_ids or (bool(rollout_ids) and is_stopped)
 
 
 def _is_abort(review: Review, old: Service, new: Service) -> bool:

@@ -13,6 +13,8 @@ from manager.state.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import is_outside_scope
+from manager.state.queries.stacks import has_stack_default
+from skep.api.behavior_changes.v0_5 import SMOKE_RUNS
 from skep.api.errors import Conflict
 from skep.api.labels.table.services import Condition
 
@@ -44,6 +46,19 @@ def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
     iteration = service.job.iteration + 1
     tx.services.update(replace(service, job=JobRun(iteration=iteration, started_ns=tx.now_ns)))
     tx.rollouts.update(replace(rollout, smoke=SmokeTest(iteration, rollout.attempt_started_ns)))
+
+
+def stop_smoke_test(tx: Transaction, rollout: Rollout) -> None:
+    """End an unfinished run together with its rollout, or its retries would fail forever."""
+    if rollout.analysis is None or rollout.smoke is None:
+        return
+    service, iteration = _find_job(tx, rollout, rollout.analysis.smoke), rollout.smoke.iteration
+    if service is None or service.job is None or service.job.iteration != iteration:
+        return
+    is_complete = meets_condition(tx, service, Condition.COMPLETE)
+    if not is_complete and has_stack_default(tx, service.spec, SMOKE_RUNS):
+        skipped = JobRun(iteration=iteration + 1, started_ns=tx.now_ns, is_waiting=True)
+        tx.services.update(replace(service, job=skipped))
 
 
 def has_smoke_test_started(rollout: Rollout) -> bool:

@@ -205,6 +205,30 @@ def test_deploy_does_not_wait_for_a_smoke_test_outside_of_its_rollout(shop: Shop
     assert shop.plan(stack(web, smoke)).Changes == []
 
 
+def build_tested_release(image: str, smoke_image: str):
+    web = service("web", image, labels={**CANARY, "skep.rollout.smoke": "smoke"})
+    return stack(service("smoke", smoke_image, job(1)), web)
+
+
+def test_smoke_test_runs_only_in_a_rollout(shop: Shop) -> None:
+    assert shop.deploy(build_tested_release("v1", "smoke:1")) is S.DEPLOYED
+    assert shop.deploy(build_tested_release("v2", "smoke:2"), SkipCanary=True) is S.DEPLOYED
+    assert shop.plan(build_tested_release("v2", "smoke:2")).Changes == []
+    assert shop.view.tasks.count(service=shop.get("smoke").id) == 0
+
+    assert shop.deploy(build_tested_release("v3", "smoke:3")) is S.PAUSED
+    assert shop.view.tasks.count(service=shop.get("smoke").id) == 1
+
+
+def test_failed_smoke_test_is_not_retried_after_its_rollout(shop: Shop) -> None:
+    shop.deploy(build_tested_release("v1", BROKEN))
+
+    assert shop.deploy(build_tested_release("v2", BROKEN)) is S.ROLLED_BACK
+
+    shop.wait(30)
+    assert shop.view.tasks.count(service=shop.get("smoke").id) == 1
+
+
 def test_prune_comes_last(shop: Shop) -> None:
     shop.deploy(stack(service("web"), service("old", secrets=KEY, networks=("a",)), key=b"1"))
 
