@@ -39,7 +39,8 @@ read -r _ path _
 while read -r line && [ ${#line} -gt 1 ]; do :; done
 status="200 OK"
 if [ -e /broken ]; then status="500 Broken"; echo "no such column" >&2; fi
-if [ "$path" = /migrate ]; then touch /broken; fi
+if [ -e /locked ]; then sleep 20; fi
+case $path in /broken | /locked) touch "$path" ;; esac
 printf "HTTP/1.0 $status\r\nContent-Length: 1\r\n\r\n$VERSION"
 """
 QUICK = """[work]
@@ -53,7 +54,7 @@ MIGRATION = """
 services:
   migrate:
     image: shop:1
-    command: [wget, -qO-, "http://web/migrate"]
+    command: [wget, -qO-, "http://web/${DAMAGE}"]
     deploy: {mode: replicated-job}
 """
 SHORT_CANARY = {"25:5m": "25:1s", "bake: 1m": "bake: 1s, min-requests: 0"}
@@ -144,13 +145,15 @@ def test_errors_after_a_deploy_without_a_canary_roll_the_stack_back(manager: Hos
     wait_for_version(manager, "1")
 
 
-def test_migration_that_breaks_an_unchanged_server_fails_the_deploy(manager: Host) -> None:
+@pytest.mark.parametrize("damage", ["broken", "locked"])
+def test_migration_that_breaks_an_unchanged_server_fails_the_deploy(manager: Host, damage) -> None:
     write_stack(manager, {"auto-rollback: 10m": ""})
     (shell.home(manager) / "migration.yml").write_text(MIGRATION)
 
     with steady_load(host_netns(manager), manager.address, 8080, rate=20):
-        wait_until(lambda: count_requests(manager), "the leader to see requests", 60)
-        output = shell.run(manager, f"VERSION=1 {DEPLOY} -c migration.yml shop", 1, timeout_s=200)
+        wait_until(lambda: count_requests(manager) > 50, "the normal latency to be known", 60)
+        deploy = f"VERSION=1 DAMAGE={damage} {DEPLOY} -c migration.yml shop"
+        output = shell.run(manager, deploy, 1, timeout_s=200)
 
     assert "Requests to shop_web are failing" in output
 

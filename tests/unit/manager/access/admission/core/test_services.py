@@ -16,6 +16,7 @@ from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
 from skep.api.access.redaction import HIDDEN
 from skep.api.access.table import find_operation
+from skep.api.types.access import AccessRole, Grant, RoleRule
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
@@ -30,6 +31,7 @@ from tests.unit.manager.access.admission.harness import (
     secret,
     task,
 )
+from tests.unit.manager.stacks.test_loop import build_tested_release
 
 BIND = mount("bind", "/etc")
 V2 = container(Image="v2")
@@ -146,6 +148,28 @@ def test_operator_controls_the_rollout_of_an_entitled_service(teams, command):
     else:
         teams.call(control_rollout(teams.env_of("olga"), "shop_web", command))
     assert teams.view.rollouts.get(before.id) != before
+
+
+def test_right_to_abort_a_rollout_also_stops_its_smoke_test(teams):
+    role = AccessRole(
+        Name="gate",
+        Rules=[
+            RoleRule(Verbs=["control", "list"], Kinds=["rollout"]),
+            RoleRule(Verbs=["list", "inspect"], Kinds=["service"]),
+        ],
+    )
+    grant = Grant(User="gate", Role="gate", Scope="shop")
+    teams.policy = msgspec.structs.replace(teams.policy, Roles=[role], Grants=[grant])
+    teams.plan_crashes("smoke", 1000)
+    teams.deploy(build_tested_release("v1", "smoke"))
+    teams.start(build_tested_release("v2", "smoke"))
+    teams.wait(20)
+    assert teams.images["smoke"] == ["smoke"]
+
+    teams.call(control_rollout(teams.env_of("gate"), "shop_web", RolloutCommand.ABORT))
+
+    teams.wait(5)
+    assert teams.images["smoke"] == []
 
 
 def test_entitled_stable_side_and_retry_need_the_entitlement(teams):
