@@ -166,7 +166,8 @@ class Project:
         answer = client.run("curl", "-fsm", "30", "--noproxy", "*", url)
         [seen] = re.findall(r"\d+(?:\.\d+){3}", answer)
         name = container.service.removeprefix(f"{self.name}_")
-        assert seen == client.address or self._has_note("address", name, "private"), (url, seen)
+        has_note = self._has_note("address", name, "do not see the real address")
+        assert seen == client.address or has_note, (url, seen)
 
     def _check_files(self, container, mounts):
         expected = {
