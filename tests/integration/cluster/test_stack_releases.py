@@ -151,7 +151,8 @@ def test_migration_that_breaks_an_unchanged_server_fails_the_deploy(manager: Hos
     (shell.home(manager) / "migration.yml").write_text(MIGRATION)
 
     with steady_load(host_netns(manager), manager.address, 8080, rate=20):
-        wait_until(lambda: count_requests(manager) > 50, "the normal latency to be known", 60)
+        # A report has about 100 requests, and the leader judges it before the next one arrives.
+        wait_until(lambda: count_requests(manager) > 150, "a second report of requests", 60)
         deploy = f"VERSION=1 DAMAGE={damage} {DEPLOY} -c migration.yml shop"
         output = shell.run(manager, deploy, 1, timeout_s=200)
 
