@@ -112,7 +112,7 @@ def build_service_view(
         defaults_to_start_first=uses_safe_updates and starts_first_by_default(view, service),
         waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),
         readiness_check=choose_check(view, service, has_rollout=rollout is not None),
-        pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
+        pinned_task_ids=frozenset(task.id for task in tasks if _waits_for_data(view, task)),
         needed_task_ids=frozenset(
             t.id
             for t in tasks
@@ -146,7 +146,7 @@ def _is_moving(view: View, task: Task) -> bool:
     )
 
 
-def _is_pinned(view: View, task: Task) -> bool:
+def _waits_for_data(view: View, task: Task) -> bool:
     """Return whether a task waits for a drained node, because that node has its data."""
     if not task.slot or not is_refused_by_scheduler(task):
         return False

@@ -16,6 +16,7 @@ from manager.data.restores.core.doubts import explain_refusal
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.points import select_valid
 from manager.data.restores.core.snapshots import (
+    SHORT_ID_LENGTH,
     NoSuchSnapshot,
     SnapshotChoice,
     StoredSnapshot,
@@ -266,10 +267,10 @@ def _describe_shrinkage(state: State, source: str, owner: str) -> list[str]:
     record = find_backup_record(state, source, owner)
     if record is None or record.last_full is None:
         return []
+    short_id = record.last_full.snapshot_id[:SHORT_ID_LENGTH]
     return [
         f"the backups of {source} have shrunk, so its standby copy may lack data too: `skep volume "
-        f"restore {source} --replace --snapshot {record.last_full.snapshot_id[:8]}` restores the "
-        "last full backup"
+        f"restore {source} --replace --snapshot {short_id}` restores the last full backup"
     ]
 
 
