@@ -106,6 +106,7 @@ def write_step(
     if step is None or step.writes is None:
         return revision, []
     changeset = Changeset(tx, revision.stack, revision.author, pruned_ids=[*revision.pruned_ids])
+    changeset.target = revision.snapshot
     before = take_snapshot(tx, revision.stack, uses_stable_specs=True)
     with changeset.attempt("phase", step.phase):
         write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))

@@ -114,10 +114,12 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
 
 def defer_smoke_tests(changeset: Changeset) -> None:
     """Skip the runs that writing smoke tests has started: only a rollout has tasks to test."""
-    services = changeset.tx.services
+    services, target = changeset.tx.services, changeset.target
+    # The tested service may be written only in a later phase.
+    planned = [] if target is None else [saved.spec for saved in target.services.values()]
     for watched in changeset.watched if changeset.defaults.includes(SMOKE_RUNS) else ():
         service = services.find(name=watched.name)
-        if service and service.job and is_smoke_test(changeset.tx, service):
+        if service and service.job and is_smoke_test(changeset.tx, service, planned):
             services.update(_with_run_skipped(service))
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from manager.orchestrator.core.dependencies import find_service, is_skipped
 from manager.orchestrator.core.dirty import is_stale
 from manager.orchestrator.core.omitted_slots import SlotKey
@@ -14,6 +16,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.labels.table.rollout_checks import ROLLOUT_SMOKE
 from skep.api.labels.table.services import SCHEDULE
+from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 
 
@@ -32,12 +35,13 @@ def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
     return SCHEDULE.is_set(job.spec.Labels) or is_smoke_test(view, job)
 
 
-def is_smoke_test(view: View | Transaction, job: Service) -> bool:
-    """Return whether another service names a job as its smoke test."""
-    tested_services = view.services.by(label=ROLLOUT_SMOKE.name)
-    names = (
-        (s.spec, ROLLOUT_SMOKE.read(s.spec.Labels)) for s in tested_services if not s.is_removed
-    )
+def is_smoke_test(
+    view: View | Transaction, job: Service, planned: Iterable[ServiceSpec] = ()
+) -> bool:
+    """Return whether a stored service, or a planned spec, names a job as its smoke test."""
+    specs = [s.spec for s in view.services.by(label=ROLLOUT_SMOKE.name) if not s.is_removed]
+    specs += (spec for spec in planned if ROLLOUT_SMOKE.is_set(spec.Labels))
+    names = ((spec, ROLLOUT_SMOKE.read(spec.Labels)) for spec in specs)
     return any(
         (test := find_service(view, spec, name)) and test.id == job.id for spec, name in names
     )

@@ -220,6 +220,27 @@ def test_smoke_test_runs_only_in_a_rollout(shop: Shop) -> None:
     assert shop.view.tasks.count(service=shop.get("smoke").id) == 1
 
 
+@pytest.mark.parametrize("is_first_deploy", [True, False])
+def test_smoke_test_does_not_run_in_a_phase_before_its_service(shop: Shop, is_first_deploy) -> None:
+    def build_release(image):
+        labels = {**CANARY, "skep.rollout.smoke": "smoke", "skep.depends_on": "migrate:complete"}
+        retried = RestartPolicy(Condition="on-failure", MaxAttempts=3)
+        return stack(
+            service("migrate", f"migrate:{image}", job(1), restart=retried),
+            service("smoke", "smoke:1", job(1)),
+            service("web", image, labels=labels),
+        )
+
+    if not is_first_deploy:
+        shop.deploy(stack(service("web", "v0")))
+
+    assert shop.deploy(build_release("v1"), SkipCanary=True) is S.DEPLOYED
+    assert shop.view.tasks.count(service=shop.get("smoke").id) == 0
+
+    assert shop.deploy(build_release("v2")) is S.PAUSED
+    assert shop.view.tasks.count(service=shop.get("smoke").id) == 1
+
+
 def test_failed_smoke_test_is_not_retried_after_its_rollout(shop: Shop) -> None:
     shop.deploy(build_tested_release("v1", BROKEN))
 
