@@ -50,6 +50,12 @@ def deploy(host, text):
     shell.run(host, "skep stack deploy --resolve-image=never")
 
 
+def switch_off(host):
+    # A kernel that still answers would make the leader assume that only the daemon has failed.
+    host.network.unplug(host.number)
+    cut_power(host)
+
+
 def list_containers(host, service):
     return host.docker("ps", "-q", "--filter", f"name={service}\\.").stdout.split()
 
@@ -93,7 +99,7 @@ def test_uploads_outlast_two_power_cuts_and_left_files_come_back(hosts):
         listing = shell.run(holder, example("standby-copies.md", "list"))
         holder.docker("volume", "prune", "--all", "--force")
 
-        cut_power(lost)
+        switch_off(lost)
         wait_until(lambda host=holder: list_containers(host, "shop_web"), "the takeover", 120)
 
         assert listing.split()[0] == holder.hostname
@@ -101,6 +107,7 @@ def test_uploads_outlast_two_power_cuts_and_left_files_come_back(hosts):
         for name in (turn, f"late-{turn}"):  # the last writes before the cut
             files[name] = "left behind"
             (data / name).write_text(files[name])
+        lost.network.plug(lost.number)
         lost.start()
         wait_until(lambda host=holder: "has 2 files" in read_left_files(host), "the report", 120)
         kept = re.search(r"lost-\w+", read_left_files(holder))[0]
@@ -129,7 +136,7 @@ def test_recovery_loads_the_dump_of_a_label_that_was_added_later(hosts):
     assert list_containers(lost, "books_db") == containers
     assert re.search(rf"books_rows .* {holder.hostname}, .* ago", holder.skep("volume", "ls"))
 
-    cut_power(lost)
+    switch_off(lost)
     wait_for_node_state(holder, lost, "down")
     output = shell.run(holder, f"skep node recover {lost.hostname}")
 
