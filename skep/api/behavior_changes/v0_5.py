@@ -49,6 +49,11 @@ FAILING_REQUESTS: Final = _stack_default(
     "exits with 0",
     "exits with 1, unless it has `--detach`",
 )
+STATUS_OF_FAILED_STACKS: Final = _stack_default(
+    "`skep stack status` without a wait, if the deploy has failed and no task runs",
+    "exits with 0",
+    "exits with 1",
+)
 SMOKE_RUNS: Final = _stack_default(
     "the job of a smoke test",
     "also runs when a deploy writes it, and is retried after its rollout's end",

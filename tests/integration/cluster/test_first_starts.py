@@ -45,7 +45,8 @@ def test_rollback_lets_a_new_database_finish_its_init_scripts(swarm, tmp_path):
         run("skep stack rollback --detach seeded")
         assert "once its new database is initialized" in run("skep stack status seeded")
         run(f"docker exec {find_healthy()} touch /tmp/go")
-        wait_until(lambda: run("skep stack status -q seeded") == "rolled_back", "the rollback", 100)
+        status = 'skep stack status -q seeded || echo "exit $?"'
+        wait_until(lambda: run(status) == "rolled_back\nexit 1", "the rollback", 100)
 
         assert "half initialized" not in run(DEPLOY.format(file))
         assert run(f"docker exec {find_healthy()} psql -U postgres -XAtc 'table orders'") == "7"

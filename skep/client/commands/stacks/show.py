@@ -6,10 +6,16 @@ import argparse
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
+from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS, STATUS_OF_FAILED_STACKS
 from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.releases import build_release
-from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus, WatchState
+from skep.api.types.stacks import (
+    DeployState,
+    StackHistoryEntry,
+    StackServiceStatus,
+    StackStatus,
+    WatchState,
+)
 from skep.client.command import Command, UsageError
 from skep.client.commands.stacks.environment_status import (
     ENVIRONMENT_HEADINGS,
@@ -28,7 +34,7 @@ from skep.client.connection.api_client import api_path, connect
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
 from skep.client.output.hints import format_hints
-from skep.client.output.terminal import is_terminal
+from skep.client.output.terminal import is_terminal, print_error
 from skep.client.times import format_time
 
 
@@ -148,7 +154,20 @@ def _show_status(args: argparse.Namespace) -> int:
     status = api.get(path, StackStatus, query=query)
     state = "none" if status.Revision is None else status.Revision.State
     print_object(args, status, [state] if args.quiet else format_status(status))
-    return ExitCode.OK
+    if not _is_down_after_failure(status) or not status.Defaults.includes(STATUS_OF_FAILED_STACKS):
+        return ExitCode.OK
+    if not args.quiet:
+        print_error(f"No task of stack {status.Name} is running.")
+    return ExitCode.FAILED
+
+
+def _is_down_after_failure(status: StackStatus) -> bool:
+    """Return whether a failed deploy has left nothing running. Idle services need no tasks."""
+    state = status.Revision and status.Revision.State
+    if state not in (DeployState.ROLLED_BACK, DeployState.ROLLBACK_FAILED):
+        return False
+    needs_tasks = not status.Services or any(service.DesiredTasks for service in status.Services)
+    return needs_tasks and not any(service.RunningTasks for service in status.Services)
 
 
 def format_status(status: StackStatus) -> Iterator[str]:
@@ -178,7 +197,8 @@ LS = Command(
     run=_list_stacks,
 )
 STATUS = Command(
-    description="Show a stack's services, and the progress or the result of its last deploy.\n\n"
+    description="Show a stack's services, and the progress or the result of its last deploy. "
+    "From the defaults 0.5.0, it exits with 1 if the deploy has failed and no task runs.\n\n"
     f"{WAIT_HELP}",
     examples=("skep stack status shop", "skep stack status --watch --timeout 10m shop"),
     add_arguments=_add_status_arguments,

@@ -1,0 +1,34 @@
+"""A stack's status fails if a failed deploy has left nothing running."""
+
+import pytest
+
+from tests.stateful.cluster import NODES
+from tests.unit.manager.stacks.harness import BROKEN
+
+
+@pytest.fixture(autouse=True)
+def _crashing_image(shop):
+    shop.crashing_images.add(f"{BROKEN}:latest")
+
+
+@pytest.mark.parametrize(("defaults", "exit_code"), [("0.5.0", 1), ("0.4.0", 0)])
+def test_status_fails_after_a_failed_first_deploy(project, defaults, exit_code):
+    project.deploy(BROKEN, f"--defaults {defaults}", 1)
+
+    output = project.skep("status --stack shop", exit_code)
+
+    assert "Revision 1 of stack shop has failed" in output
+    assert ("No task of stack shop is running." in output) == bool(exit_code)
+    assert project.skep("stack status -q shop", exit_code) == "rolled_back\n"
+
+
+def test_status_after_a_rollback_succeeds_while_the_earlier_release_runs(project, shop):
+    project.deploy("v1")
+    project.deploy(BROKEN, exit_code=1)
+
+    assert "rolled back" in project.skep("status --stack shop")
+
+    for node_id in NODES:
+        shop.cut_off(node_id, loses_power=True)
+    shop.wait(25)
+    assert "No task of stack shop is running." in project.skep("status --stack shop", 1)
