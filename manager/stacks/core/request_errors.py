@@ -31,8 +31,9 @@ def assess_requests(view: View, stack: str, verdicts: TrafficVerdicts, now_ns: i
         now_ns < verdicts.last_request_ns.get(service.id, 0) + MINUTE_NS for service in services
     )
     has_recent_run = any(now_ns < _find_run_end_ns(view, s) + _DETECTION_NS for s in services)
-    # Runs after the deploy's end must not prolong its wait.
-    has_recent_run &= revision is not None and now_ns < revision.meta.updated_ns + _DETECTION_NS
+    if revision is None or revision.state.is_final:
+        # Runs after the deploy's end must not prolong its wait. A pause is no end.
+        has_recent_run &= revision is not None and now_ns < revision.meta.updated_ns + _DETECTION_NS
     is_undecided = has_recent_run and (has_traffic or verdicts.is_warming_up)
     return StackErrors(Services=failing, IsUndecided=is_undecided)
 
