@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import check_ca_references
@@ -25,6 +26,7 @@ from manager.secrets.core.label_references import check_new_version, find_label_
 from manager.secrets.core.password_rotation import (
     check_member_secret,
     check_password_rotation,
+    is_refusing_password,
     list_rotation_warnings,
 )
 from manager.secrets.core.usage import list_services_using
@@ -75,6 +77,7 @@ def distribute_version(
     warnings = warnings or describe_expired(current, tx.now_ns)
     for service in services:
         warnings += list_rotation_warnings(tx, service.spec, _with_new_ids(service.spec, new_ids))
+    refusing = [service.spec.Name for service in services if is_refusing_password(tx, service)]
     return RotateResponse(
         ID=current.id,
         Version=get_number(rows, current),
@@ -82,6 +85,7 @@ def distribute_version(
         Jobs=sorted(service.spec.Name for service in services if service.job is not None),
         Unchanged=not is_new,
         Warnings=warnings,
+        AlreadyRefusing=sorted(refusing) or UNSET,
     )
 
 

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from manager.orchestrator.core.database_passwords import changes_client_password
+from manager.orchestrator.core.database_passwords import (
+    changes_client_password,
+    lacks_password,
+    list_password_variables,
+)
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from manager.state.queries.replication import has_postgres_members
 from manager.state.queries.variables import read_content, read_variables
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.table.databases import MEMBER_COUNT
+from skep.api.reasons.tasks import TaskReason
 from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 
 
 def check_password_rotation(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> None:
@@ -59,6 +66,14 @@ def list_rotation_warnings(tx: Transaction, old: ServiceSpec, new: ServiceSpec) 
     else:
         advice = "Skep only checks this password, so it must be changed in the server first"
     return [f"the database {new.Name} restarts with the new password: {advice}"]
+
+
+def is_refusing_password(tx: Transaction, service: Service) -> bool:
+    """Return whether a database's server refuses its password, and no running task accepts it."""
+    tasks = tx.tasks.by(service=service.id) if list_password_variables(service.spec) else ()
+    running = [t for t in tasks if t.status.State is t.desired_state is TaskState.RUNNING]
+    is_refused = any(TaskReason.PASSWORD_REFUSED in task.reasons for task in running)
+    return is_refused and all(map(lacks_password, running))
 
 
 def _explain_no_login(database: DeclaredDatabase, spec: ServiceSpec, variable: str) -> str:

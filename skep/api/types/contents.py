@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 
 class Cause(StrEnum):
@@ -36,6 +36,8 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     RestoredVersion: after a rollback, the number of the version that was restored.
     Jobs: the job services among Services, which use the new version only for new tasks.
     Unchanged: the newest version already had this content.
+    AlreadyRefusing: the databases among Services that refused their passwords before this change;
+        omitted if there are none.
     """
 
     ID: str
@@ -45,6 +47,7 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     Jobs: list[str] = []
     Unchanged: bool = False
     Warnings: list[str] = []
+    AlreadyRefusing: list[str] | UnsetType = UNSET
 
 
 class RollbackRequest(Struct, frozen=True, kw_only=True):

@@ -129,8 +129,15 @@ def _roll_back_password(
 ) -> bool:
     """Undo a failed rotation if a database and its clients disagree; return whether they did."""
     status = api.get(api_path(f"{kind}s", rotation.ID, "rotation"), RotationStatus)
-    reasons = [reason for reason in map(_explain_disagreement, status.Services) if reason]
-    if not reasons or not status.IsCurrent:
+    # The former version would not help such a database, and this one may be a part of its repair.
+    refusing = rotation.AlreadyRefusing or []
+    services = (service for service in status.Services if service.Service not in refusing)
+    reasons = [reason for reason in map(_explain_disagreement, services) if reason]
+    if not status.IsCurrent:
+        return False
+    if not reasons:
+        for name in refusing:
+            print_warning(f"not rolling {args.name} back: {name} already refused its password")
         return False
     print_warning(f"rolling {args.name} back, since {', and '.join(reasons)}")
     path = api_path(f"{kind}s", args.name, "rollback")
