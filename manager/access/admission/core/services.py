@@ -25,6 +25,7 @@ from manager.access.admission.core.quota import (
 )
 from manager.access.admission.core.references import check_references
 from manager.access.admission.core.review import Review
+from manager.orchestrator.core.dependencies import find_service
 from manager.secrets.core.revocations import (
     reject_revoked_variables,
 )
@@ -95,10 +96,21 @@ def _find_stable_service(review: Review, old: Service) -> Service | None:
 
 
 def _follows_rollout(review: Review, old: Service, new: Service) -> bool:
-    """Return whether a change comes from the service's rollout, or only stops a smoke test."""
+    """Return whether a change comes from the service's rollout, or stops a rollout's smoke test."""
     rollout_ids = review.changes.get(ROLLOUTS.kind, ())
+    if old.id in rollout_ids:
+        return True
     is_stopped = new.job is not None and new.job.is_waiting and old.spec == new.spec
-    return old.id in rollout_ids or (bool(rollout_ids) and is_stopped)
+    return is_stopped and any(_is_smoke_test_of(review, old, id_) for id_ in rollout_ids)
+
+
+def _is_smoke_test_of(review: Review, job: Service, rollout_id: str) -> bool:
+    """Return whether a rollout had started a job as its smoke test before the change."""
+    rollout, tested = review.get_old(ROLLOUTS, rollout_id), review.get_old(SERVICES, rollout_id)
+    if tested is None or rollout is None or rollout.analysis is None or rollout.smoke is None:
+        return False
+    test = find_service(review.tx, tested.spec, rollout.analysis.smoke)
+    return test is not None and test.id == job.id
 
 
 def _is_abort(review: Review, old: Service, new: Service) -> bool:

@@ -5,6 +5,7 @@ import pytest
 
 from manager.access.store import restrict_env
 from manager.orchestrator.claims.operations import move_claim, release_claim
+from manager.rollouts.core.changes import store_rollout
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
 from manager.services.create import create_service
@@ -12,6 +13,7 @@ from manager.services.remove import remove_service
 from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.state.core.service_spec import with_defaults
 from manager.state.objects.access import ACCESS_SETTINGS_ID
+from manager.state.objects.rollout import RolloutState
 from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
 from skep.api.access.redaction import HIDDEN
@@ -150,7 +152,7 @@ def test_operator_controls_the_rollout_of_an_entitled_service(teams, command):
     assert teams.view.rollouts.get(before.id) != before
 
 
-def test_right_to_abort_a_rollout_also_stops_its_smoke_test(teams):
+def grant_only_rollout_control(teams):
     role = AccessRole(
         Name="gate",
         Rules=[
@@ -160,6 +162,10 @@ def test_right_to_abort_a_rollout_also_stops_its_smoke_test(teams):
     )
     grant = Grant(User="gate", Role="gate", Scope="shop")
     teams.policy = msgspec.structs.replace(teams.policy, Roles=[role], Grants=[grant])
+
+
+def test_right_to_abort_a_rollout_also_stops_its_smoke_test(teams):
+    grant_only_rollout_control(teams)
     teams.plan_crashes("smoke", 1000)
     teams.deploy(build_tested_release("v1", "smoke"))
     teams.start(build_tested_release("v2", "smoke"))
@@ -170,6 +176,22 @@ def test_right_to_abort_a_rollout_also_stops_its_smoke_test(teams):
 
     teams.wait(5)
     assert teams.images["smoke"] == []
+
+
+def test_right_to_control_a_rollout_stops_no_other_job(teams):
+    grant_only_rollout_control(teams)
+    teams.deploy(build_tested_release("v1", "smoke"))
+    teams.deploy(build_tested_release("v2", "smoke"))
+    report = teams.create("root", "shop_report", IN_SHOP, {"Mode": {"ReplicatedJob": {}}})
+
+    def abort_and_stop_report(tx):
+        rollout, job = tx.rollouts.require(teams.get("web").id), tx.services.require(report.id)
+        store_rollout(tx, msgspec.structs.replace(rollout, state=RolloutState.ABORTED))
+        skipped = msgspec.structs.replace(job.job, is_waiting=True)
+        tx.services.update(msgspec.structs.replace(job, job=skipped))
+
+    with refused("'control service' on shop_report"):
+        teams.call(teams.env_of("gate").store.update(abort_and_stop_report))
 
 
 def test_entitled_stable_side_and_retry_need_the_entitlement(teams):
