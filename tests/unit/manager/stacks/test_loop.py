@@ -241,6 +241,24 @@ def test_smoke_test_does_not_run_in_a_phase_before_its_service(shop: Shop, is_fi
     assert shop.view.tasks.count(service=shop.get("smoke").id) == 1
 
 
+def test_change_of_a_running_smoke_test_halts_the_rollout_until_it_is_resumed(shop: Shop) -> None:
+    def get_web_state():
+        return {s.Name: s.State for s in inspect_stack(shop.env, "shop").Services}["shop_web"]
+
+    shop.plan_crashes("smoke:1", 1000)
+    shop.deploy(build_tested_release("v1", "smoke:1"))
+    shop.start(build_tested_release("v2", "smoke:1"))
+    shop.wait(20)
+    assert shop.images["smoke"] == ["smoke:1"]
+
+    assert shop.deploy(build_tested_release("v2", "smoke:2"), Replace=True) is S.PAUSED
+    assert get_web_state() is ServiceState.HALTED
+
+    shop.control("web", RolloutCommand.RESUME)
+    shop.wait(30)
+    assert get_web_state() is ServiceState.PAUSED
+
+
 def test_failed_smoke_test_is_not_retried_after_its_rollout(shop: Shop) -> None:
     shop.deploy(build_tested_release("v1", BROKEN))
 
