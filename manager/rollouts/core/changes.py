@@ -140,6 +140,7 @@ def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout, cause
     has_all_traffic = rollout.share == FULL_SHARE
     state = RolloutState.COMPLETED if has_all_traffic else RolloutState.ABORTED
     _stop_discarded_tasks(tx, service, rollout, state)
+    stop_smoke_test(tx, rollout)
     _save(tx, service, _mark_ended(tx, rollout, state, "another update replaced it"))
     return rollout.canary if has_all_traffic else rollout.stable
 
@@ -213,8 +214,9 @@ def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
 def _end_rollout(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState, reason: str
 ) -> None:
-    """End a rollout, and in the same Raft entry stop the tasks of the discarded revision."""
+    """End a rollout, and in the same Raft entry stop its smoke test and its discarded tasks."""
     _stop_discarded_tasks(tx, service, rollout, state)
+    stop_smoke_test(tx, rollout)
     if state is RolloutState.ABORTED:
         restored = replace(stable_service(tx, service, rollout), previous_spec=None)
         record_revision(tx, service, restored, "aborted rollout")
@@ -224,7 +226,6 @@ def _end_rollout(
 
 
 def _mark_ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) -> Rollout:
-    stop_smoke_test(tx, rollout)
     ended = replace(rollout, state=state, reason=reason, share=0, since_ns=tx.now_ns)
     return with_result(tx, ended)
 
