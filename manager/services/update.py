@@ -393,7 +393,7 @@ def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) ->
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
         update_status=manual_rollback_status(now_ns),
-        job=next_job_run(service.job, previous, now_ns),
+        job=next_job_run(service, previous, now_ns),
     )
 
 

@@ -151,10 +151,10 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     )
     if service.job is None:
         restored = replace(restored, update_status=manual_rollback_status(tx.now_ns))
-    elif meets_condition(tx, replace(restored, job=service.job), Condition.COMPLETE):
-        restored = replace(restored, job=service.job)
-    else:
-        restored = _with_run_skipped(restored)
+    elif not SCHEDULE.is_set(spec.Labels):
+        without_run = replace(restored, job=service.job)
+        is_complete = meets_condition(tx, without_run, Condition.COMPLETE)
+        restored = without_run if is_complete else _with_run_skipped(restored)
     rollout = active_rollout(tx, service.id)
     restored = tx.services.update(restored)
     record_revision(tx, service, restored, changeset.author)

@@ -172,6 +172,12 @@ def find_schedule(service: Service) -> CronSchedule | None:
         return None
 
 
+def changes_run_times(service: Service, spec: ServiceSpec) -> bool:
+    """Return whether a spec has a valid schedule with other times than the job's present one."""
+    old, new = find_schedule(service), find_schedule(replace(service, spec=spec))
+    return new is not None and (old is None or (old.cron, old.zone) != (new.cron, new.zone))
+
+
 def apply_overlap_policy(
     schedule: CronSchedule, run: JobRun, *, is_running: bool, now_ns: int
 ) -> JobRun:

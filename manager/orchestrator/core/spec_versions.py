@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.cron_schedule import changes_run_times
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.objects.service import JobRun, Service
 from skep.api.labels.autoscale import get_policy
@@ -21,7 +22,7 @@ def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
         update_status=None,
-        job=next_job_run(service.job, spec, now_ns),
+        job=next_job_run(service, spec, now_ns),
     )
 
 
@@ -33,10 +34,13 @@ def next_spec_version(service: Service) -> int:
     return max(service.meta.version_index, service.spec_version + 1)
 
 
-def next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
+def next_job_run(service: Service, spec: ServiceSpec, now_ns: int) -> JobRun | None:
     """Return the job run that an update starts. Updating a cron job starts no new run."""
-    if job is None or SCHEDULE.is_set(spec.Labels):
-        return job
+    if (job := service.job) is None:
+        return None
+    if SCHEDULE.is_set(spec.Labels):
+        # A new schedule has missed none of its times since the last run.
+        return replace(job, considered_ns=now_ns) if changes_run_times(service, spec) else job
     is_waiting = CLEANS_DATA.read(spec.Labels)  # only a data copy runs it
     return JobRun(iteration=job.iteration + 1, started_ns=now_ns, is_waiting=is_waiting)
 

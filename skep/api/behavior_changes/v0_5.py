@@ -128,6 +128,11 @@ EXCLUSIVE_JOBS: Final = _corrected(
     "waits for the node's return or removal, and fails its deploy or command if the node does not "
     "answer",
 )
+NEW_SCHEDULES: Final = _corrected(
+    "a job that gets a new schedule",
+    "runs at once if that schedule has a time since the job's last run",
+    "waits for the schedule's next time",
+)
 PLANNED_RESTARTS: Final = _corrected(
     "a node whose daemon was stopped, while its containers keep running",
     "is `Down` after 15 s",

@@ -16,11 +16,12 @@ from manager.orchestrator.core.cron_schedule import (
     parse_schedule,
     uses_new_syntax,
 )
+from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.orchestrator.loop import OrchestrateLoop
 from manager.runs.core.job import start_run
 from manager.services.queries import inspect_service
 from manager.services.update import update_service
-from manager.state.objects.service import JobRun
+from manager.state.objects.service import JobRun, Service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import RestartPolicy, TaskState
@@ -121,6 +122,26 @@ async def test_plain_update_warns_that_it_starts_no_run() -> None:
 
         assert ["--force starts a run" in text for text in response.Warnings] == [True]
         assert cluster.service(service_id).job.is_waiting
+
+
+@pytest.mark.parametrize("former", [{}, {"at": "@yearly"}], ids=["no schedule", "another"])
+async def test_new_schedule_makes_up_for_no_time_before_it(former: dict[str, str]) -> None:
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(cron_spec(**former))
+        await pass_time(cluster, 6)
+
+        await cluster.change(service_id, cron_spec(at="*/5 * * * *"))
+
+        new_id = await cluster.create(replace(cron_spec(at="*/5 * * * *"), Name="new"))
+        assert await get_next_run(cluster, service_id) == await get_next_run(cluster, new_id)
+        assert cluster.service(service_id).job.iteration == 0
+
+
+def test_update_keeps_the_missed_run_of_an_unchanged_schedule() -> None:
+    service = Service(id="job", spec=cron_spec(at="@daily"), job=JobRun(started_ns=MARCH))
+    changed = replace(cron_spec(at="0 0 * * *", overlap="wait"), Mode=job(2))
+
+    assert with_new_spec(service, changed, MARCH + 3000 * MINUTE).job == service.job
 
 
 async def test_run_is_skipped_while_the_previous_one_is_active() -> None:
