@@ -42,11 +42,11 @@ def configure_logging(level: str, log_format: str, recent_log: Path | None = Non
         processors: list[structlog.typing.Processor] = [structlog.processors.format_exc_info]
         renderer = structlog.processors.JSONRenderer()
     elif _is_journal():
-        processors = [_escape_values]
+        processors = [_escape_values, _append_stack_name]
         renderer = _render_for_journal
     else:
         # The console renderer lays out tracebacks itself.
-        processors = [_escape_values]
+        processors = [_escape_values, _append_stack_name]
         renderer = structlog.dev.ConsoleRenderer(
             colors=sys.stderr.isatty(), exception_formatter=structlog.dev.plain_traceback
         )
@@ -135,3 +135,12 @@ def _escape_values(
         key: escape_control_characters(value) if isinstance(value, str) else value
         for key, value in event.items()
     }
+
+
+def _append_stack_name(
+    _logger: object, _method: str, event: structlog.typing.EventDict
+) -> structlog.typing.EventDict:
+    """Move the field `stack` behind the event's name; the renderer takes it for a call stack."""
+    if "stack" in event:
+        event["event"] += f" stack={event.pop('stack')}"
+    return event

@@ -13,14 +13,14 @@ stderr = os.fstat(2)
 os.environ["JOURNAL_STREAM"] = f"{stderr.st_dev}:{stderr.st_ino + int(sys.argv[1])}"
 configure_logging("info", "text")
 Part = enum.Enum("Part", {"DATA": "/a b"})
-structlog.get_logger().warning("disk.full", path=eval(sys.argv[2]))
+structlog.get_logger().warning("disk.full", **{sys.argv[3]: eval(sys.argv[2])})
 """
 
 
-def _log_in_child(offset: str, path: str = "'/a b'") -> str:
+def _log_in_child(offset: str, value: str = "'/a b'", key: str = "path") -> str:
     return subprocess.run(
-        [sys.executable, "-c", _LOG, offset, path], stderr=subprocess.PIPE, text=True, check=True,
-        env={**os.environ, "PYTHONPATH": os.getcwd()},
+        [sys.executable, "-c", _LOG, offset, value, key], stderr=subprocess.PIPE, text=True,
+        check=True, env={**os.environ, "PYTHONPATH": os.getcwd()},
     ).stderr  # fmt: skip
 
 
@@ -37,3 +37,8 @@ def test_other_files_get_time_and_level() -> None:
 
 def test_enum_is_logged_as_its_value() -> None:
     assert _log_in_child("0", "Part.DATA") == "<4>disk.full path='/a b'\n"
+
+
+def test_stack_name_stays_on_the_line_of_its_event() -> None:
+    assert _log_in_child("0", "'shop'", "stack") == "<4>disk.full stack=shop\n"
+    assert _log_in_child("1", "'shop'", "stack").rstrip().endswith("] disk.full stack=shop")
