@@ -367,7 +367,7 @@ PLAN = Command(
     description="Show what a deploy would build and change: objects, fields, and the tasks that "
     "would be replaced or be unschedulable. Nothing is built or changed.\n\n"
     "Exit codes: 0: the stack can be deployed; 1: a deploy would be refused, or "
-    "--fail-on-hazards has found a hazard; with "
+    "--fail-on-hazards has found a blocking hazard; with "
     "--detailed-exitcode, 7: there are changes.",
     examples=(
         "skep stack plan -c shop.yml shop",
