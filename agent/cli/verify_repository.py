@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import tempfile
+import time
 from pathlib import Path
 
 from agent.data.cluster.core.choice import describe_time
@@ -30,7 +31,7 @@ async def _verify(secret: bytes, choice: BackupChoice, work_dir: Path) -> str:
     async def discard(_image: BackupImage, _archive: ImageArchive) -> None:
         pass
 
-    async with open_backup(secret, choice, work_dir, print_event) as backup:
+    async with open_backup(secret, choice, work_dir, print_event, time.time_ns()) as backup:
         counts = backup.summary.Counts | {"images": await backup.read_images(discard)}
     contents = ", ".join(f"{count} {name}" for name, count in counts.items())
     return (

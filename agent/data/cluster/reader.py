@@ -13,7 +13,7 @@ from typing import IO, Final, TypeVar
 
 import msgspec
 
-from agent.data.cluster.core.choice import choose_backup, describe_time
+from agent.data.cluster.core.choice import choose_backup, describe_time, list_date_warnings
 from agent.data.cluster.core.snapshots import FILTER, IMAGE_FILE, STATE_FILE, read_snapshots
 from agent.data.cluster.image_archive import ImageArchive
 from agent.data.restic.client import Restic
@@ -89,7 +89,7 @@ class ClusterBackup:
 
 @asynccontextmanager
 async def open_backup(
-    secret: bytes, choice: BackupChoice, work_dir: Path, report: Report
+    secret: bytes, choice: BackupChoice, work_dir: Path, report: Report, now_ns: int
 ) -> AsyncIterator[ClusterBackup]:
     """Fetch and verify the state of a backup. `work_dir` gets restic's cache, and unnamed files.
 
@@ -102,6 +102,7 @@ async def open_backup(
     await _retry(restic.open, report)
     entries, skipped = await _retry(partial(restic.list_readable, FILTER), report)
     snapshot, warnings = choose_backup(read_snapshots(entries), choice, skipped)
+    warnings += [] if choice.AtNs else list_date_warnings(snapshot, now_ns)
     report(RestoreEvent(Message=f"Reading the backup of {describe_time(snapshot)}"))
     name = f"{VOLUME_PATH.lstrip('/')}/{STATE_FILE}"
     async with _fetch(restic, snapshot.ID, name, work_dir) as file:

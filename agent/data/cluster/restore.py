@@ -36,7 +36,9 @@ async def restore_cluster(
     """
     importer, data_root = _Importer(env), env.settings.current.data_root
     try:
-        async with open_backup(request.Repository, request.Choice, data_root, report) as backup:
+        async with open_backup(
+            request.Repository, request.Choice, data_root, report, env.clock.now_ns()
+        ) as backup:
             await backup.read_images(importer.add)
             await importer.add_tags()
             report(RestoreEvent(Message="Starting the manager"))

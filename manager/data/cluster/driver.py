@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from manager.data.backups.core.records import record_failure, record_success
 from manager.data.cluster.core.changes import compute_state_digest
 from manager.data.cluster.core.images import ImageNeeds
-from manager.data.cluster.core.retention import map_reusable_images, select_own
+from manager.data.cluster.core.retention import find_last_order, map_reusable_images, select_own
 from manager.data.cluster.core.start import check_repository, find_record
 from manager.data.cluster.core.summary import split_platforms
 from manager.data.operations.driver import Driver, OperationRun
@@ -66,7 +66,9 @@ class ClusterBackupDriver(Driver):
         image_ids = self._written.setdefault(f"{run.id} {repository.access.ID}", {})
         image_ids |= map_reusable_images(select_own(snapshots, get_writer_id(run.view())))
         await self._images.wait_for_reports()
-        await _Backup(run, repository, node_id, image_ids).write(self._codec, self._images)
+        last_order = find_last_order(snapshots, get_cluster(run.view().clusters).id)
+        backup = _Backup(run, repository, node_id, image_ids, last_order)
+        await backup.write(self._codec, self._images)
 
     def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
         """Record a failure."""
@@ -81,7 +83,12 @@ class _Backup:
     """One attempt, with the state as it is when the attempt is created."""
 
     def __init__(
-        self, run: OperationRun, repository: Repository, node_id: str, image_ids: dict[str, str]
+        self,
+        run: OperationRun,
+        repository: Repository,
+        node_id: str,
+        image_ids: dict[str, str],
+        last_order: int,
     ) -> None:
         self._run = run
         self._repository = repository
@@ -90,6 +97,7 @@ class _Backup:
         # No await may come between these two: the list of images must be that of the state.
         self._view, self._chunks = run.view(), run.store.snapshot()
         self._time_ns = run.store.now_ns()
+        self._sequence = max(self._time_ns, last_order + 1)
         self._origin = SnapshotOrigin(
             ClusterID=get_cluster(self._view.clusters).id,
             WriterID=get_writer_id(self._view),
@@ -184,6 +192,7 @@ class _Backup:
             SHA256=(await asyncio.to_thread(sha256, state)).hexdigest(),
             Images=images,
             IsComplete=is_complete,
+            Sequence=self._sequence,
         )
         return await run.step(self._node_id, step, str)
 

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from skep.api.types.cluster_images import ImageGrant
+from skep.process.times import from_api_time
 
 SHORT_ID_LENGTH: Final = 8
 """The length of the ids that restic 0.14 gives for new snapshots."""
@@ -52,6 +53,8 @@ class ClusterSnapshot(Struct, frozen=True, kw_only=True):
 
     Images:      the short ids of the snapshots of a state's images, by the images' keys.
     IsComplete:  they are all that the state needs.
+    Sequence:    a state's time in nanoseconds, raised above the `order` of all earlier states of
+                 its cluster; 0 if a release before 0.5.0 has written or listed it.
     """
 
     ID: str
@@ -59,6 +62,12 @@ class ClusterSnapshot(Struct, frozen=True, kw_only=True):
     IsState: bool = True
     Images: dict[str, str] = field(default_factory=dict)
     IsComplete: bool = True
+    Sequence: int = 0
+
+    @property
+    def order(self) -> int:
+        """The key that sorts states as they were made, even if a wrong clock has dated them."""
+        return self.Sequence or from_api_time(self.Origin.Time)
 
 
 class ClusterBackupRequest(Struct, frozen=True, kw_only=True):

@@ -517,7 +517,7 @@ class StageState(Struct, frozen=True, kw_only=True, tag=True):
 class BackUpState(Struct, frozen=True, kw_only=True, tag=True):
     """Write a snapshot of the staged state. Result: the snapshot's short id.
 
-    Images, IsComplete:  as in `ClusterSnapshot`.
+    Images, IsComplete, Sequence:  as in `ClusterSnapshot`.
     """
 
     OperationID: str
@@ -526,6 +526,7 @@ class BackUpState(Struct, frozen=True, kw_only=True, tag=True):
     SHA256: str
     Images: dict[str, str]
     IsComplete: bool
+    Sequence: int = 0
 
 
 class ListClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):

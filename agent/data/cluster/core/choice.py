@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from agent.data.restic.core.failures import PartialListing
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.cluster_backups import BackupChoice, ClusterSnapshot
-from skep.process.times import SECOND_NS, from_api_time, to_api_time
+from skep.process.times import MINUTE_NS, SECOND_NS, from_api_time, to_api_time
+
+_MAX_SKEW_NS: Final = 5 * MINUTE_NS
 
 
 def choose_backup(
     snapshots: Sequence[ClusterSnapshot], choice: BackupChoice, skipped: str = ""
 ) -> tuple[ClusterSnapshot, list[str]]:
     """Return the snapshot of the state to restore, and warnings.
+
+    The state that was made last wins. A time selects by date alone, so that it can name any state.
 
     skipped:  names the snapshots that could not be read. Only an exact time then selects a state.
     Errors:   NotFound; InvalidArgument if the choice is ambiguous.
@@ -25,6 +30,7 @@ def choose_backup(
     due = [s for s in states if not choice.AtNs or _truncate(_get_ns(s)) <= choice.AtNs]
     if not due:
         raise NotFound(f"no backup is that old: the oldest is from {describe_time(states[0])}")
+    due = due if choice.AtNs else sorted(due, key=_get_order)
     usable = [state for state in due if state.IsComplete or choice.AllowMissingImages]
     problem = (
         f"the backup of {describe_time(due[-1])} lacks images: "
@@ -32,12 +38,37 @@ def choose_backup(
     )
     if not usable:
         raise NotFound(problem)
-    return usable[-1], [] if usable[-1] is due[-1] else [problem]
+    warnings = [] if usable[-1] is due[-1] else [problem]
+    return usable[-1], warnings + _explain_order(usable)
+
+
+def list_date_warnings(snapshot: ClusterSnapshot, now_ns: int) -> list[str]:
+    """Warn of a backup from the future. Releases before 0.5.0 do not mark its successors."""
+    if _get_ns(snapshot) <= now_ns + _MAX_SKEW_NS:
+        return []
+    return [
+        f"the backup of {describe_time(snapshot)} is dated in the future, so one with an earlier "
+        "date may be newer: `--at 1s` takes the newest that is dated in the past"
+    ]
 
 
 def describe_time(snapshot: ClusterSnapshot) -> str:
     """Return a snapshot's time in a form that `--at` accepts."""
     return to_api_time(_truncate(_get_ns(snapshot)))
+
+
+def _explain_order(states: Sequence[ClusterSnapshot]) -> list[str]:
+    last, latest = max(states, key=_get_order), max(states, key=_get_ns)
+    if describe_time(last) == describe_time(latest):
+        return []
+    return [
+        f"a wrong clock has dated a backup: the one of {describe_time(last)} was made after the "
+        f"one of {describe_time(latest)}, and --at selects either"
+    ]
+
+
+def _get_order(snapshot: ClusterSnapshot) -> int:
+    return snapshot.order
 
 
 def _get_ns(snapshot: ClusterSnapshot) -> int:
@@ -55,7 +86,7 @@ def _select_named(
     if named := [s for s in states if _truncate(_get_ns(s)) == _truncate(choice.AtNs)]:
         return named
     if states:
-        newest = describe_time(max(states, key=_get_ns))
+        newest = describe_time(max(states, key=_get_order))
         problem += f". To take the newest readable backup anyway, add --at {newest}"
     raise InvalidArgument(problem)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -19,6 +20,8 @@ _CLUSTER: Final = "skep.cluster"
 _WRITER: Final = "skep.writer"
 _CONTENT: Final = "skep.content"
 _IMAGES: Final = "skep.images"
+_SEQUENCE: Final = "skep.sequence"
+_NUMBER: Final = re.compile(r"[0-9]{1,19}")
 
 
 def build_image_spec(step: BackUpImage) -> SnapshotSpec:
@@ -30,14 +33,15 @@ def build_state_spec(step: BackUpState) -> SnapshotSpec:
     """Describe the snapshot of the state."""
     images = ".".join(f"{key}-{id_}" for key, id_ in sorted(step.Images.items()))
     content = "state" if step.IsComplete else "incomplete-state"
-    return _build_spec(step.Origin, {_CONTENT: content, _IMAGES: images})
+    tags = {_CONTENT: content, _IMAGES: images, _SEQUENCE: str(step.Sequence or "")}
+    return _build_spec(step.Origin, tags)
 
 
 def read_snapshots(entries: Iterable[ResticSnapshot]) -> list[ClusterSnapshot]:
     """Return the snapshots of states and images, oldest first."""
     snapshots = []
     for entry in sorted(entries, key=lambda entry: (from_api_time(entry.time), entry.id)):
-        content = entry.get_tag(_CONTENT)
+        content, sequence = entry.get_tag(_CONTENT), entry.get_tag(_SEQUENCE)
         pairs = (pair.partition("-") for pair in entry.get_tag(_IMAGES).split("."))
         origin = SnapshotOrigin(
             ClusterID=entry.get_tag(_CLUSTER),
@@ -51,6 +55,7 @@ def read_snapshots(entries: Iterable[ResticSnapshot]) -> list[ClusterSnapshot]:
                 IsState=content != "image",
                 IsComplete=content != "incomplete-state",
                 Images={key: id_ for key, _, id_ in pairs if id_},
+                Sequence=int(sequence) if _NUMBER.fullmatch(sequence) else 0,
             )
             snapshots.append(snapshot)
     return snapshots

@@ -15,6 +15,12 @@ def select_own(snapshots: Sequence[ClusterSnapshot], writer_id: str) -> list[Clu
     return [s for s in snapshots if writer_id and s.Origin.WriterID == writer_id]
 
 
+def find_last_order(snapshots: Sequence[ClusterSnapshot], cluster_id: str) -> int:
+    """Return the greatest `order` of a cluster's states, including its original's; 0 if none."""
+    states = (s for s in snapshots if s.IsState and s.Origin.ClusterID == cluster_id)
+    return max((state.order for state in states), default=0)
+
+
 def map_reusable_images(snapshots: Sequence[ClusterSnapshot]) -> dict[str, str]:
     """Return the short ids of images, by key. One that no state names may have ended early."""
     present = {s.ID[:SHORT_ID_LENGTH] for s in snapshots if not s.IsState}
@@ -36,7 +42,7 @@ def list_expired_ids(
     """
     if retention.keeps_all:
         return []
-    states = [snapshot for snapshot in snapshots if snapshot.IsState]
+    states = sorted((s for s in snapshots if s.IsState), key=lambda state: state.order)
     complete = [
         Snapshot(ID=state.ID, Time=state.Origin.Time, Volume="", SizeBytes=1)
         for state in states
@@ -45,7 +51,8 @@ def list_expired_ids(
     complete = [state for state in complete if not is_in_future(state, now_ns)]
     expired_ids = {snapshot.ID for snapshot in select_expired(complete, retention, zone)}
     expired_ids |= {state.ID for state in states[:-1] if not state.IsComplete}
-    # The last good backup is not the newest if the clock was set back.
+    # The last backup does not have the latest date if the clock was set back.
+    expired_ids -= {*[state.ID for state in states if state.IsComplete][-1:]}
     expired_ids -= {state.ID for state in states if state.ID[:SHORT_ID_LENGTH] == last_good_id}
     used = {id_ for state in states if state.ID not in expired_ids for id_ in state.Images.values()}
     unused = [s.ID for s in snapshots if not s.IsState and s.ID[:SHORT_ID_LENGTH] not in used]

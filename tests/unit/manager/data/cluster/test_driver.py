@@ -206,3 +206,16 @@ def test_unfit_repository_is_refused(shop, name, options, problem):
         shop.start_cluster_backup(name)
 
     assert [*shop.view.volume_operations] == []
+
+
+def test_backup_is_ordered_after_one_that_a_wrong_clock_has_postdated(shop):
+    shop.back_up_cluster()
+    first = shop.restic.cluster_snapshots.pop()
+    origin = msgspec.structs.replace(first.Origin, Time="2200-01-01T00:00:00Z", WriterID="original")
+    shop.restic.cluster_snapshots.append(msgspec.structs.replace(first, Origin=origin, Sequence=0))
+
+    shop.back_up_cluster()
+    shop.back_up_cluster()
+
+    postdated, second, third = shop.restic.states
+    assert postdated.order < second.order < third.order

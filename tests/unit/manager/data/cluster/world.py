@@ -60,7 +60,9 @@ class ClusterRepositories(FakeRepositories):
             case steps.BackUpImage():
                 return self._add(step, IsState=False)
             case steps.BackUpState():
-                return self._add(step, Images=step.Images, IsComplete=step.IsComplete)
+                return self._add(
+                    step, Images=step.Images, IsComplete=step.IsComplete, Sequence=step.Sequence
+                )
         return super()._apply(repository, step)
 
     def _add(self, step, **fields):

@@ -2,9 +2,12 @@
 
 import pytest
 
-from agent.data.cluster.core.choice import choose_backup
+from agent.data.cluster.core.choice import choose_backup, list_date_warnings
+from agent.data.cluster.core.snapshots import build_state_spec, read_snapshots
+from agent.data.restic.core.snapshots import ResticSnapshot, format_tags
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.cluster_backups import BackupChoice, ClusterSnapshot, SnapshotOrigin
+from skep.api.types.volume_steps import BackUpState
 from skep.process.times import from_api_time
 
 
@@ -63,3 +66,38 @@ def test_partial_listing_serves_only_the_exact_time_of_a_backup():
             choose_backup(snapshots, BackupChoice(AtNs=from_api_time(at)), "damaged")
 
     assert choose_backup(snapshots, BackupChoice(AtNs=from_api_time(time)), "damaged")[0].ID == "2"
+
+
+def test_backup_that_was_made_last_is_taken_whatever_its_date():
+    postdated = snapshot(9)
+    snapshots = [snapshot(1), snapshot(2, Sequence=postdated.order + 1), postdated]
+    warning = (
+        "a wrong clock has dated a backup: the one of 2026-01-02T00:00:00Z was made after the one "
+        "of 2026-01-09T00:00:00Z, and --at selects either"
+    )
+
+    assert choose(snapshots) == ("2", [warning])
+    assert choose(snapshots, "2026-01-09T00:00:00Z") == ("9", [warning])
+    assert choose(snapshots, "2026-01-05T00:00:00Z") == ("2", [])
+    with pytest.raises(InvalidArgument, match="add --at 2026-01-02T00:00:00Z"):
+        choose_backup(snapshots, BackupChoice(), "damaged")
+
+
+def test_postdated_backup_without_a_known_successor_gets_a_warning():
+    now_ns = from_api_time("2026-01-05T00:00:00Z")
+
+    assert list_date_warnings(snapshot(5), now_ns) == []
+    assert list_date_warnings(snapshot(9), now_ns) == [
+        "the backup of 2026-01-09T00:00:00Z is dated in the future, so one with an earlier date "
+        "may be newer: `--at 1s` takes the newest that is dated in the past"
+    ]
+
+
+@pytest.mark.parametrize(("sequence", "expected"), [(2 * 10**18, 2 * 10**18), (0, 0), (-1, 0)])
+def test_sequence_is_read_back_from_the_tags(sequence, expected):
+    origin = snapshot(1).Origin
+    fields = {"OperationID": "", "Repository": None, "SHA256": "", "Images": {}, "IsComplete": True}
+    spec = build_state_spec(BackUpState(Origin=origin, Sequence=sequence, **fields))
+    entry = ResticSnapshot(id="1", time=origin.Time, tags=format_tags(spec.tags).split(","))
+
+    assert [state.Sequence for state in read_snapshots([entry])] == [expected]

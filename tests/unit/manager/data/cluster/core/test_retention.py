@@ -47,3 +47,15 @@ def test_snapshot_from_the_future_displaces_no_other():
     snapshots = [snapshot(1, "old"), snapshot(2, "new"), snapshot(9, "future")]
 
     assert list_expired_ids(snapshots, Retention(last=1), "UTC", now_ns=NOW_NS) == ["old"]
+
+
+def test_state_that_was_made_last_stays_after_the_date_of_a_postdated_one():
+    postdated = snapshot(4, "postdated")
+    snapshots = [
+        snapshot(1, "old"),
+        snapshot(2, "last", Sequence=postdated.order + 1),
+        snapshot(3, "lacking", Sequence=postdated.order + 2, IsComplete=False),
+        postdated,
+    ]
+
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC", now_ns=NOW_NS) == ["old"]
