@@ -69,7 +69,7 @@ STORED_TIMES: Final[Mapping[type[Struct], Mapping[str, TimeKind]]] = {
     backup.GoodBackup: _list("time_ns"),
     backup.TrialRecord: _list("proven_ns"),
     backup.Upkeep: _list("succeeded_ns"),
-    backup.VolumeBackup: _list("scheduled_ns"),
+    backup.VolumeBackup: _list("scheduled_ns", fixed="latest_date_ns"),
     certificate.IssuedCertificate: _list(
         "received_ns", deadlines="advice_ns", fixed="not_before_ns not_after_ns renew_ns"
     ),

@@ -22,6 +22,7 @@ from manager.data.restores.core.snapshots import (
     describe_snapshot,
     link_sets,
     mark_origins,
+    mark_postdated,
     select_permitted,
 )
 from manager.orchestrator.claims.core.consumers import State
@@ -106,7 +107,7 @@ async def read_snapshots(
         if s.Volume
     ]
     permitted = mark_origins(view, select_permitted(view, env.rights, action, stored))
-    return link_sets(permitted, "" if has_others else volume)
+    return link_sets(mark_postdated(view, permitted), "" if has_others else volume)
 
 
 async def list_snapshots(

@@ -132,6 +132,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "former_scope_id": 5,
         "is_discarded": 5,
         "starts_at_once": 5,
+        "latest_date_ns": 5,
     },
     VolumeOperation: {
         "forgotten_ids": 5,

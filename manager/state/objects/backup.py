@@ -89,6 +89,7 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     last_full:       the last backup before they shrank to a fraction, until a user accepts that.
     former_scope_id: the scope that keeps these backups, after `owner` has left it.
     is_discarded:    a user has deleted the volume, or given it up, since its last good backup.
+    latest_date_ns:  the latest date of any good backup's snapshot, even by a wrong clock.
     """
 
     volume: str = ""
@@ -103,6 +104,7 @@ class VolumeBackup(StoredObject, frozen=True, kw_only=True):
     trial: TrialRecord | None = None
     is_discarded: bool = False
     starts_at_once: bool = False
+    latest_date_ns: int = 0
 
 
 class Upkeep(Struct, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.ledger import LEDGER, LOG, Ledger
 from tests.sim.cluster.oracle import Oracle
+from tests.sim.cluster.test_clocks import has_offset, set_clocks
 from tests.sim.cluster.world import wait_until
 
 pytestmark = pytest.mark.slow
@@ -87,3 +88,19 @@ async def test_restore_starts_no_second_server_while_the_old_node_still_serves(c
     assert f"{home.name} is down, but {LEDGER}.1 still runs there" in restore["Message"]
     assert [machine for machine, _ in cluster.list_running(LEDGER)] == [home]
     assert ledger.data[: len(data)] == data
+
+
+@simulated(1, 3)
+async def test_postdated_backup_does_not_displace_the_copy_of_a_later_move(cluster):
+    await cluster.update_node(cluster["m1"], Availability="drain")
+    ledger = Ledger(cluster, Oracle(cluster))
+    await ledger.install()
+    set_clocks(cluster.machines, 3600)
+    assert await wait_until(lambda: has_offset(cluster, 3600), 30)
+    await ledger.back_up()
+    set_clocks(cluster.machines, 0)
+    assert await wait_until(lambda: has_offset(cluster, 0), 30)
+    await ledger.move()
+
+    assert await ledger.lose_node()
+    assert ledger.data[:-1] == [1, 2]

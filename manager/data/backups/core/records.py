@@ -34,6 +34,8 @@ def record_success(
         record = replace(record, trial=None, is_discarded=False)  # earlier trials prove nothing
     if volume != CLUSTER_STATE and tx.schema >= FIELDS[VolumeBackup]["last_full"]:
         record = replace(record, last_full=None if accepts_size else find_last_full(record, backup))
+    if volume != CLUSTER_STATE and tx.schema >= FIELDS[VolumeBackup]["latest_date_ns"]:
+        record = replace(record, latest_date_ns=max(record.latest_date_ns, backup.time_ns))
     _store(tx, record := replace(record, last_good=backup, failure=None, starts_at_once=False))
     return record
 

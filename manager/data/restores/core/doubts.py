@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from manager.data.backups.core.schedule import count_failure
+from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import TrialRecord
@@ -31,6 +32,18 @@ def iter_doubts(state: State, volumes: Iterable[RestoredVolume]) -> Iterator[str
         time_ns = from_api_time(snapshot.Time)
         if full and snapshot.SizeBytes < full.size_bytes and time_ns > full.time_ns:
             yield f"{subject} is much smaller than the earlier snapshot {full.snapshot_id[:8]}"
+
+
+def list_standby_doubts(state: State, source: str, owner: str) -> list[str]:
+    """Return a warning for a standby copy that may share the loss which the backups show."""
+    record = find_backup_record(state, source, owner)
+    if record is None or record.last_full is None:
+        return []
+    short_id = record.last_full.snapshot_id[:SHORT_ID_LENGTH]
+    return [
+        f"the backups of {source} have shrunk, so its standby copy may lack data too: `skep volume "
+        f"restore {source} --replace --snapshot {short_id}` restores the last full backup"
+    ]
 
 
 def explain_refusal(state: State, volumes: Iterable[RestoredVolume]) -> str:

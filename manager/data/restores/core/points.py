@@ -60,6 +60,8 @@ def select_valid(
     earlier_ids = {point.outdated_id, point.snapshot_id}
     until_ns = max([point.backups_ns, *(s.time_ns for s in snapshots if s.id in earlier_ids)])
     later = [s for s in snapshots if s.time_ns > until_ns or s.id in {last_good_id} - earlier_ids]
+    if last_good_id in earlier_ids:
+        later = [s for s in later if not s.is_postdated]
     if any(not (s.origin or s.missing or s.is_set_empty) for s in later):
         return later
     chosen = [replace(s, origin="", missing=()) for s in snapshots if s.id == point.snapshot_id]

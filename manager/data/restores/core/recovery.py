@@ -12,11 +12,11 @@ from manager.data.core.copies import MovedCopy, get_operation_prefix, list_moved
 from manager.data.core.groups import DataGroup, list_written_together
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node
-from manager.data.restores.core.doubts import explain_refusal
+from manager.data.restores.core.doubts import explain_refusal, list_standby_doubts
 from manager.data.restores.core.lost_nodes import is_gone
+from manager.data.restores.core.order import find_taken_ns
 from manager.data.restores.core.points import select_valid
 from manager.data.restores.core.snapshots import (
-    SHORT_ID_LENGTH,
     NoSuchSnapshot,
     SnapshotChoice,
     StoredSnapshot,
@@ -47,7 +47,7 @@ from skep.api.errors import Conflict
 from skep.api.types.claims import describe_data
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
-from skep.process.times import format_whole_seconds, from_api_time
+from skep.process.times import format_whole_seconds
 
 
 class NodeData(Struct, frozen=True, kw_only=True):
@@ -244,7 +244,7 @@ def _choose_source(
         messages.append(_offer_copy(state, request, copy, backup))
     elif standby:
         plan.Warnings.extend(list_losses(source, standby, request.node_name))
-        plan.Warnings.extend(_describe_shrinkage(state, source, owner))
+        plan.Warnings.extend(list_standby_doubts(state, source, owner))
         place = MovedCopy(f"the standby copy of {source}", standby.node_id, standby.source.time_ns)
         return define_from_standby(state, group, source, owner, standby), place
     elif stored and not (stored.snapshot.IsDump and _can_stay_behind(group)):
@@ -260,18 +260,6 @@ def _choose_source(
             else f"{lack}; no service mounts it any more"
         )
     return None
-
-
-def _describe_shrinkage(state: State, source: str, owner: str) -> list[str]:
-    """Return a warning for a standby copy that may share the loss which the backups show."""
-    record = find_backup_record(state, source, owner)
-    if record is None or record.last_full is None:
-        return []
-    short_id = record.last_full.snapshot_id[:SHORT_ID_LENGTH]
-    return [
-        f"the backups of {source} have shrunk, so its standby copy may lack data too: `skep volume "
-        f"restore {source} --replace --snapshot {short_id}` restores the last full backup"
-    ]
 
 
 def _describe_newer_backup(state: State, source: str, owner: str, offer: StandbyOffer) -> str:
@@ -308,7 +296,7 @@ def _choose_standby(
     if offer is None:
         return None
     subject = f"the standby copy of {name}, of {format_whole_seconds(offer.source.time_ns)},"
-    if backup.snapshot and from_api_time(backup.snapshot.Time) > offer.source.time_ns:
+    if backup.snapshot and find_taken_ns(state, backup.snapshot) > offer.source.time_ns:
         if not explain_refusal(state, [backup]):
             return None
         if not request.use_copies:
@@ -414,7 +402,7 @@ def _list_newer_copies(
 ) -> list[MovedCopy]:
     """Return the copies that moves have left on other nodes since a snapshot, newest first."""
     copies = [] if request.use_copies is False else list_moved_copies(state, volume, owner)
-    time_ns = from_api_time(stored.snapshot.Time) if stored else -1
+    time_ns = find_taken_ns(state, stored.snapshot) if stored else -1
     time_ns = max(time_ns, _get_point(request.group, volume).copies_ns or -1)
     return [c for c in copies if c.time_ns > time_ns and c.node_id != request.group.node_id]
 

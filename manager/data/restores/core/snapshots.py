@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
+from manager.data.restores.core.order import is_taken_before, would_be_recorded
 from manager.data.status.core.proof_inputs import find_proven_ns
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.access import NO_SCOPE
@@ -49,6 +50,7 @@ class StoredSnapshot(Struct, frozen=True):
     others:   the other snapshots of its set.
     missing:  the volumes of its set that have no snapshot.
     is_in_future:  a wrong clock has dated it.
+    is_postdated:  it was taken before its volume's last good backup, but has no earlier date.
     """
 
     snapshot: Snapshot
@@ -59,6 +61,7 @@ class StoredSnapshot(Struct, frozen=True):
     others: tuple[StoredSnapshot, ...] = ()
     missing: tuple[str, ...] = ()
     is_in_future: bool = False
+    is_postdated: bool = False
 
     @property
     def id(self) -> str:
@@ -145,6 +148,27 @@ def mark_origins(state: State, snapshots: Sequence[StoredSnapshot]) -> list[Stor
             origin = snapshot.WriterID
         marked.append(replace(stored, origin=origin))
     return marked
+
+
+def mark_postdated(state: State, snapshots: Sequence[StoredSnapshot]) -> list[StoredSnapshot]:
+    """Return the snapshots, with a mark on each that only its date puts after the last backup."""
+    records = (record.last_good for record in state.volume_backups)
+    last_ids = {good.snapshot_id for good in records if good}
+    lasts = {
+        stored.volume_id: stored
+        for stored in snapshots
+        if stored.id in last_ids and stored.id == _get_last_good_id(state, stored)
+    }
+
+    def is_postdated(stored: StoredSnapshot) -> bool:
+        last = lasts.get(stored.volume_id)
+        if last is None or last.id == stored.id or stored.time_ns < last.time_ns:
+            return False
+        if stored.is_in_future and not are_backups_paused(state):
+            return True
+        return is_taken_before(state, stored.snapshot, last.snapshot)
+
+    return [replace(stored, is_postdated=is_postdated(stored)) for stored in snapshots]
 
 
 def link_sets(snapshots: Sequence[StoredSnapshot], volume: str) -> list[StoredSnapshot]:
@@ -244,9 +268,10 @@ def choose_snapshot(
         candidates = _select_cluster(request, snapshots)
         if not request.Cluster:
             candidates = _select_scope(state, request.Volume, candidates, owner)
-        candidates, skipped = _skip_postdated(state, _select_until(request, candidates))
+        by_date = _select_until(request, candidates)
+        candidates = _sort_as_taken(state, request, by_date)
         chosen, warnings = _choose_newest(_select_whole(request, candidates))
-        warnings += skipped
+        warnings += _explain_order(state, by_date, candidates, chosen)
         if candidates[-1].missing:
             warnings.append(f"{_describe_gap(candidates[-1])}, and was skipped")
         warnings += _compare_with_record(state, request, snapshots, chosen)
@@ -412,18 +437,45 @@ def _select_until(
     return [stored for stored in snapshots if stored.time_ns <= until_ns]
 
 
-def _skip_postdated(
-    state: State, snapshots: Sequence[StoredSnapshot]
-) -> tuple[list[StoredSnapshot], list[str]]:
-    """Leave out the snapshots that only a wrong clock has put after the last good backup."""
-    record = find_backup_record(state, *snapshots[-1].volume_id)
-    last_id = record.last_good.snapshot_id if record and record.last_good else ""
-    last = next((stored for stored in snapshots if stored.id == last_id), None)
-    if last is None or are_backups_paused(state):  # a restored cluster lacks the later records
-        return [*snapshots], []
-    kept = [s for s in snapshots if not s.is_in_future or s.time_ns <= last.time_ns]
-    warning = f"the snapshot {snapshots[-1].short_id} is dated in the future, and was skipped"
-    return kept, [warning] if len(kept) < len(snapshots) else []
+def _get_last_good_id(state: State, stored: StoredSnapshot) -> str:
+    record = find_backup_record(state, *stored.volume_id)
+    return record.last_good.snapshot_id if record and record.last_good else ""
+
+
+def _sort_as_taken(
+    state: State, request: VolumeRestoreRequest, by_date: Sequence[StoredSnapshot]
+) -> list[StoredSnapshot]:
+    """Put the postdated snapshots before the last good backup, and those of the future first."""
+    last_id = _get_last_good_id(state, by_date[-1])
+    ordered = sorted(by_date, key=lambda stored: not (stored.is_postdated and stored.is_in_future))
+    # With `At`, a last backup whose clock was behind may be from after that time.
+    if request.At or not ordered[-1].is_postdated:
+        return ordered
+    return sorted(ordered, key=lambda stored: stored.id == last_id)
+
+
+def _explain_order(
+    state: State,
+    by_date: Sequence[StoredSnapshot],
+    as_taken: Sequence[StoredSnapshot],
+    chosen: StoredSnapshot,
+) -> list[str]:
+    """Warn if the dates and the record disagree about the newest snapshot."""
+    last_id, latest = _get_last_good_id(state, chosen), by_date[-1]
+    last = next((stored for stored in by_date if stored.id == last_id), None)
+    if latest is not as_taken[-1] and latest.time_ns > chosen.time_ns:
+        date = "has a later date than the last backup"
+        date = "is dated in the future" if latest.is_in_future else date
+        return [f"the snapshot {latest.short_id} {date}, and was skipped"]
+    if last is None or last is as_taken[-1] or chosen.time_ns <= last.time_ns:
+        return []
+    if not would_be_recorded(state, chosen.snapshot, last.snapshot):
+        return []
+    return [
+        f"the snapshot {chosen.short_id} has a later date than the last good backup, but is older "
+        f"if a clock was wrong: `skep volume restore {last.snapshot.Volume} --snapshot "
+        f"{last.short_id}` restores that backup"
+    ]
 
 
 def _select_whole(

@@ -1,13 +1,16 @@
-"""The audit records of restores."""
+"""The arguments and the audit records of restores."""
 
 from __future__ import annotations
 
 from types import SimpleNamespace
 
+import pytest
+
 from manager.data.restores.routes import post_recovery, post_restore
 from skep.api.access.principal import SYSTEM
 from skep.api.access.request import AccessRequest, AuditAnnotations
 from skep.api.access.table import find_operation
+from skep.api.errors import InvalidArgument
 from skep.api.http.principals import ACCESS_KEY
 from skep.api.http.query import Arguments
 from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
@@ -49,3 +52,13 @@ def test_record_of_a_recovery_names_the_data_that_was_given_up(world) -> None:
 
     assert (details["nodes"], details["given_up"]) == ([f"host-{home}"], ["shop_logs"])
     assert details["restored"][0].endswith(f"from shop_pg@{snapshot.ID[:8]}")
+
+
+def test_negative_age_is_refused(world) -> None:
+    world.back_up("shop_pg")
+    query, body = Arguments([("age", "-1")]), VolumeRestoreRequest(Volume="shop_pg", Node="w2")
+
+    with pytest.raises(InvalidArgument, match="age of a snapshot cannot be negative"):
+        audit(world, post_restore, "/cluster/volume-restores", query, body)
+
+    assert [*world.view.volume_operations] == []
