@@ -24,6 +24,8 @@ from tests.sim.cluster.world import Violation, wait_until
 LEDGER, ROWS, LOG = "books_db", "books_rows", "books_log"
 _DAMAGE = -1
 _TIMEOUT_S = 900
+_CLOCK_JUMP_S = 240  # within the tolerated skew, so the date does not give the snapshot away
+_CLOCK_STEP_S = 13  # the cluster time follows all clocks after 10 s
 _REPOSITORY = b"RESTIC_REPOSITORY=/backups\nRESTIC_PASSWORD=password\n"
 _SERVICE = {
     "Name": LEDGER,
@@ -64,6 +66,7 @@ class Ledger:
         self._snapshots = cluster.world.storage.snapshots
         self._numbers = count(1)
         self._chosen: list[int] = []
+        self._acknowledged_count = 0
         self._may_switch_to: Callable[[list[int]], bool] = lambda _: False
         self._home = self._last_started_on = cluster.machines[0]
         oracle.on_start[LEDGER] = self._on_start
@@ -80,20 +83,37 @@ class Ledger:
     async def run_episode(self) -> None:
         """Give random commands, and lose the database's node after some of them."""
         await self.install()
+        has_wrong_clocks = self._random.random() < 1 / 3
+        if has_wrong_clocks:
+            await self.back_up_across_clock_jump()
         for _ in range(5):
             if not self._list_snapshot_ids():
                 await self.back_up()
         assert self._list_snapshot_ids(), "no backup works"
         commands = (self.back_up, self.move, self.restore, self.restore_damaged, self.restore_copy)
-        for _ in range(self._random.randint(1, 2)):
-            for command in self._random.choices(commands, (3, 2, 3, 1, 2), k=3):
+        for round_ in range(self._random.randint(1, 2)):
+            command_count = 1 if has_wrong_clocks and not round_ else 3  # the jump replaces two
+            for command in self._random.choices(commands, (3, 2, 3, 1, 2), k=command_count):
                 await command()
             await self.provoke_second_writer()
             await self.lose_node()
 
     async def back_up(self) -> None:
-        await self._operate("/cluster/volume-backups", {"Volumes": [ROWS]})
+        if await self._operate("/cluster/volume-backups", {"Volumes": [ROWS]}):
+            self._acknowledged_count = len(self._list_snapshot_ids())
         await self._wait_running()
+        await self._check_default_snapshot()
+
+    async def back_up_across_clock_jump(self) -> None:
+        """Back up while all clocks are ahead, and again after their correction."""
+        # The managers do not record the date of a failed backup, so the first meets no fault.
+        for offset_s, faults in ((_CLOCK_JUMP_S, ()), (0, self._faults)):
+            self._faults = faults
+            self._cluster.world.trace.add("fault", "sets all clocks", f"to {offset_s:+} s")
+            for machine in self._cluster.machines:
+                machine.clock_offset_s = offset_s
+            await asyncio.sleep(_CLOCK_STEP_S)
+            await self.back_up()
 
     async def move(self) -> None:
         assert await self._operate("/cluster/volume-moves", {"Volumes": [ROWS]}) or self._faults
@@ -173,6 +193,18 @@ class Ledger:
             self._oracle.report(Rule.CHOSEN_DATA, f"{wanted} is restored, but {self.data} runs")
         if has_worked or not _continues(self.data, before):
             self._chosen = wanted
+
+    async def _check_default_snapshot(self) -> None:
+        """Check that a restore would take the last acknowledged backup, or a later one."""
+        if not self._acknowledged_count:
+            return
+        body = {"Volume": LOG, "Replace": True, "DryRun": True}
+        with suppress(ApiError):  # a refusal loses no data
+            plan = await self._cluster.request("POST", "/cluster/volume-restores", body)
+            [id_] = (v["Snapshot"]["ID"] for v in plan["Volumes"] if v["Snapshot"]["Volume"] == LOG)
+            permitted = self._list_snapshot_ids()[self._acknowledged_count - 1 :]
+            if id_ not in permitted:
+                self._oracle.report(Rule.LAST_BACKUP, f"it takes {id_[:8]}, not {permitted[0][:8]}")
 
     async def _operate(self, path: str, body: dict) -> bool:
         """Run a command, perhaps beside a fault; return whether its operation has completed."""

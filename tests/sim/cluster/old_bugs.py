@@ -73,6 +73,10 @@ OLD_BUGS = {
     "undone-restore": OldBug(
         "manager/data/restores/driver.py", "record_points(tx, operation)", "pass"
     ),
+    # A restore took the snapshot with the latest date, although a wrong clock had dated it.
+    "postdated-backup": OldBug(
+        "manager/data/restores/snapshots.py", "mark_postdated(view, permitted)", "permitted"
+    ),
     # A job's next run began between a failed task and its retry.
     "run-before-retry": OldBug(
         "manager/orchestrator/core/job_overlap.py", "may_restart(task, task.ended_ns)", "False"

@@ -24,6 +24,7 @@ class Rule(StrEnum):
     DATA_STAYS = "a database starts only with all its data"
     ONE_MOMENT = "a database starts only on volumes from one moment"
     CHOSEN_DATA = "no recovery returns to other data than the operator has last chosen"
+    LAST_BACKUP = "a restore that names no snapshot takes the last acknowledged backup"
     UPLOADS_STAY = "a takeover has all copied uploads, and the others are kept and reported"
     DATABASE_STAYS = "only a drain of its node stops a database"
     CLIENTS_LEAVE_FIRST = "a drain stops a database once its clients run elsewhere"

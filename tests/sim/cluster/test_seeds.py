@@ -70,6 +70,7 @@ def test_broken_expiry_breaks_a_rule(variant, rule):
         ("early-database-stop", "--forum", Rule.CLIENTS_LEAVE_FIRST),
         ("silent-lockout", "--forum", Rule.LOCKOUT_IS_NAMED),
         ("orphaned-backup", "--forum", Rule.BACKUP_ENDS_WITH_DEPLOY),
+        ("postdated-backup", "--data", Rule.LAST_BACKUP),
     ],
 )
 def test_old_bug_breaks_a_rule(bug, episode, rule):
