@@ -14,6 +14,9 @@ from tests.unit.manager.stacks.test_deploy_databases import (
     refuse_password,
     rotate,
 )
+from tests.unit.skep.client.commands.project import conftest as fixtures
+
+folder, project, shop = fixtures.folder, fixtures.project, fixtures.shop
 
 
 @pytest.mark.parametrize(
