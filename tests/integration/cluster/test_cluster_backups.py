@@ -94,6 +94,9 @@ def test_images_keep_their_platforms_and_scopes_and_a_failed_restore_leaves_noth
         create_service(manager, "zebra", "zebra:1", *SLEEP)
         assert "with 4 local images" in shell.run(manager, BACK_UP)
         [new_image] = {*list_snapshots(s3, "image")} - {*first_images}
+        listing = s3.run_restic("snapshots", "--no-lock", "--json")
+        sequences = re.findall(r"skep\.sequence=(\d+)", listing)
+        assert len({*sequences}) == 2
         s3.run_restic("forget", new_image)
         s3.restart()
         pinned = {name: get_image(manager, name) for name in ("multi", "shop_app")}
