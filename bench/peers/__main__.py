@@ -24,6 +24,10 @@ from bench.swarm.measure import Result, measure
 from tests.integration.cluster.docker_host import DockerHost
 from tests.integration.cluster.host import Host
 
+# Nomad's new leader waits five minutes for each client (`failover_heartbeat_ttl`), which is longer
+# than a round may take.
+_LEFT_OUT = {("lost-leader", "nomad")}
+
 
 def main() -> None:
     """Run the cases, and print a row for each figure."""
@@ -47,7 +51,8 @@ def _compare(all_products: list[Product]) -> None:
     print(f"load average at the start: {os.getloadavg()[0]:.1f}")
     print(f"{'case':32}{'unit':6}", *(f"{name:30}" for name in options.products), flush=True)
     for name in options.cases:
-        for result in measure(cases[name], products, options.rounds):
+        contenders = [p for p in products if (name, p.name) not in _LEFT_OUT]
+        for result in measure(cases[name], contenders, options.rounds):
             print(_format_row(result), flush=True)
     print(f"{time.monotonic() - start_s:.0f} s; load average at the end: {os.getloadavg()[0]:.1f}")
 
