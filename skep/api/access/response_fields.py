@@ -191,7 +191,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "FilesystemChange": classify(Path=LOGS),
     },
     "skep.api.types.contents": {
-        "RotateResponse": classify("ID Services Jobs", Warnings=MESSAGE),
+        "RotateResponse": classify("ID Services Jobs AlreadyRefusing", Warnings=MESSAGE),
         "RevokedVersion": classify("Name"),
         "RevokeResponse": classify(Warnings=MESSAGE),
         "PlannedUpdate": classify("Service Strategy"),
