@@ -43,8 +43,8 @@ def choose_backup(
 
 
 def list_date_warnings(snapshot: ClusterSnapshot, now_ns: int) -> list[str]:
-    """Warn of a backup from the future. Releases before 0.5.0 do not mark its successors."""
-    if _get_ns(snapshot) <= now_ns + _MAX_SKEW_NS:
+    """Warn of a backup from the future, unless its sequence shows that it was made last."""
+    if snapshot.Sequence or _get_ns(snapshot) <= now_ns + _MAX_SKEW_NS:
         return []
     return [
         f"the backup of {describe_time(snapshot)} is dated in the future, so one with an earlier "

@@ -26,12 +26,14 @@ def iter_doubts(state: State, volumes: Iterable[RestoredVolume]) -> Iterator[str
     for snapshot in filter(None, (volume.snapshot for volume in volumes)):
         if (record := find_backup_record(state, snapshot.Volume, snapshot.Owner)) is None:
             continue
-        subject, full = f"the snapshot {snapshot.ID[:8]} of {snapshot.Volume}", record.last_full
+        subject = f"the snapshot {snapshot.ID[:SHORT_ID_LENGTH]} of {snapshot.Volume}"
+        full = record.last_full
         if record.trial and record.trial.failed_snapshot_id == snapshot.ID:
             yield f"{subject} has failed a trial or a restore"
         time_ns = from_api_time(snapshot.Time)
         if full and snapshot.SizeBytes < full.size_bytes and time_ns > full.time_ns:
-            yield f"{subject} is much smaller than the earlier snapshot {full.snapshot_id[:8]}"
+            short_id = full.snapshot_id[:SHORT_ID_LENGTH]
+            yield f"{subject} is much smaller than the earlier snapshot {short_id}"
 
 
 def list_standby_doubts(state: State, source: str, owner: str) -> list[str]:

@@ -93,6 +93,12 @@ def test_postdated_backup_without_a_known_successor_gets_a_warning():
     ]
 
 
+def test_postdated_backup_with_a_sequence_gets_no_advice_to_take_an_older_one():
+    last = snapshot(9, Sequence=snapshot(9).order)
+
+    assert list_date_warnings(last, from_api_time("2026-01-05T00:00:00Z")) == []
+
+
 @pytest.mark.parametrize(("sequence", "expected"), [(2 * 10**18, 2 * 10**18), (0, 0), (-1, 0)])
 def test_sequence_is_read_back_from_the_tags(sequence, expected):
     origin = snapshot(1).Origin
