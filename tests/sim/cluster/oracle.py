@@ -62,11 +62,13 @@ class Oracle:
     drained:  the machines that the user has ever tried to drain.
     on_start, on_stop:  by service, a further check of each container that starts, or is stopped.
     permitted_writers:  by volume, how many containers of each service may write together.
+    separate_writers:  the services whose volume on another node is their own, as their plan warned.
     """
 
     def __init__(self, cluster: Cluster, rules: Collection[Rule] = DEFAULT_RULES) -> None:
         self.drained: list[Machine] = []
         self.permitted_writers = {DATA: Counter([DATABASE])}
+        self.separate_writers: set[str] = set()
         self.on_start: dict[str, Callable[[Machine, Container], None]] = {}
         self.on_stop: dict[str, Callable[[Container], None]] = {}
         self._cluster = cluster
@@ -112,7 +114,8 @@ class Oracle:
             self.on_start[service](machine, container)
         for volume in container.volumes:
             self._check_writers(machine, volume)
-            self._record_write(machine, container, volume)
+            if service not in self.separate_writers:
+                self._record_write(machine, container, volume)
 
     def _check_writers(self, machine: Machine, volume: str) -> None:
         writers = [c for c in machine.engine.list_running() if volume in c.volumes]

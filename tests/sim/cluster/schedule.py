@@ -21,7 +21,12 @@ from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.oracle import DEFAULT_RULES, Oracle, Rule
 from tests.sim.cluster.previews import Previews
 from tests.sim.cluster.reports import Reports
-from tests.sim.cluster.second_writers import MISTAKES, remove_second_service
+from tests.sim.cluster.second_writers import (
+    MISTAKES,
+    STAGING,
+    remove_second_service,
+    warns_of_empty_volume,
+)
 from tests.sim.cluster.shop import DATABASE, MIGRATION, WEB, Shop
 from tests.sim.cluster.stand_in_rules import check_short_cut
 from tests.sim.cluster.status import check_recovery, watch_status
@@ -228,7 +233,9 @@ class Schedule:
         self._may_have_second_service = True
         for mistake in self._random.sample(MISTAKES, 2):
             with suppress(ApiError):
-                await mistake(self._cluster)
+                plan = await mistake(self._cluster)
+                if plan and warns_of_empty_volume(plan):
+                    self._oracle.separate_writers.add(STAGING)
 
     async def _drain(self) -> None:
         self._drained.append(machine := self._random.choice(self._cluster.machines))

@@ -25,14 +25,20 @@ def build_service(name: str, volume: str = DATA, image: str = "db:1", **fields) 
     } | fields
 
 
-async def deploy(cluster: Cluster, *services: dict) -> None:
+async def deploy(cluster: Cluster, *services: dict) -> dict:
     name = services[0]["Labels"][NAMESPACE_LABEL]
     spec = {"Name": name, "Services": services}
-    await cluster.request("POST", f"/stacks/{name}/deploy", {"Spec": spec})
+    return await cluster.request("POST", f"/stacks/{name}/deploy", {"Spec": spec})
 
 
-async def deploy_second_stack(cluster: Cluster, volume: str = DATA) -> None:
-    await deploy(cluster, build_service(STAGING, volume))
+async def deploy_second_stack(cluster: Cluster, volume: str = DATA) -> dict:
+    return await deploy(cluster, build_service(STAGING, volume))
+
+
+def warns_of_empty_volume(plan: dict) -> bool:
+    """Return whether a plan says that a stack without homes gets a volume of its own."""
+    has_warning = any("with an empty volume" in hazard["Message"] for hazard in plan["Hazards"])
+    return plan["Defaults"] == "0.3.0" and has_warning
 
 
 async def create_second_service(cluster: Cluster, volume: str = DATA) -> None:

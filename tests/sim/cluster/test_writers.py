@@ -11,10 +11,14 @@ from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.oracle import Oracle
 from tests.sim.cluster.second_writers import (
     MISTAKES,
+    STAGING,
     build_service,
+    create_second_service,
     deploy,
+    deploy_second_stack,
     restart_containers,
     scale_to_two,
+    warns_of_empty_volume,
 )
 from tests.sim.cluster.shop import DATABASE
 from tests.sim.cluster.world import wait_until
@@ -35,6 +39,35 @@ async def test_no_mistake_replaces_or_doubles_the_database(cluster):
 
     assert cluster.list_running(DATABASE) == [before]
     assert before[1].exit is not None  # it has been restarted
+
+
+@simulated()
+async def test_stack_without_homes_is_warned_of_an_empty_volume_while_the_home_is_down(cluster):
+    _, oracle = await install_shop(cluster)
+    ((home, _),) = cluster.list_running(DATABASE)
+    home.power_off()
+    await asyncio.sleep(30)
+    await create_second_service(cluster)
+
+    plan = await deploy_second_stack(cluster)
+
+    assert warns_of_empty_volume(plan)
+    oracle.separate_writers.add(STAGING)
+    assert await wait_until(lambda: cluster.list_running(STAGING), 60)
+    home.power_on()
+    assert await wait_until(lambda: cluster.list_running(DATABASE), 60)
+    assert [machine for machine, _ in cluster.list_running(DATABASE)] == [home]
+
+
+@simulated()
+async def test_new_stack_gets_no_empty_volume_while_the_home_is_down(cluster):
+    await install_shop(cluster)
+    ((home, _),) = cluster.list_running(DATABASE)
+    home.power_off()
+    await asyncio.sleep(30)
+
+    with pytest.raises(ApiError, match="beside shop_db"):
+        await deploy_second_stack(cluster)
 
 
 @simulated(managers=1)
