@@ -20,6 +20,7 @@ class CompatibilityLevel(StrEnum):
     V0_3 = "0.3.0"
     V0_4 = "0.4.0"
     V0_5 = "0.5.0"
+    V0_6 = "0.6.0"
 
     @property
     def previous(self) -> CompatibilityLevel:
@@ -33,7 +34,7 @@ class CompatibilityLevel(StrEnum):
         return levels.index(self) < levels.index(other)
 
 
-NEWEST_LEVEL: Final = CompatibilityLevel.V0_5
+NEWEST_LEVEL: Final = CompatibilityLevel.V0_6
 
 
 class Compatibility(Struct, frozen=True):

@@ -8,10 +8,17 @@ from __future__ import annotations
 
 from typing import Final
 
-CLUSTER_SCHEMA: Final = 5
+CLUSTER_SCHEMA: Final = 6
 """The newest schema of the replicated state that managers of this release read."""
 
-MIN_RELEASE_BY_SCHEMA: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0"}
+MIN_RELEASE_BY_SCHEMA: Final = {
+    1: "0.1.0",
+    2: "0.2.0",
+    3: "0.3.0",
+    4: "0.4.0",
+    5: "0.5.0",
+    6: "0.6.0",
+}
 """The first Skep release that can read each schema version of the replicated state."""
 
 FILES: Final = {

@@ -11,7 +11,7 @@ _REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution
 # The name `skep` on PyPI belongs to an unrelated project.
 DISTRIBUTION = "skep-engine"
 # A copy of the version in pyproject.toml: reading the package's metadata costs 1.5 MB and 25 ms.
-_VERSION = "0.5.0"
+_VERSION = "0.6.0"
 
 
 def installed_version() -> str:

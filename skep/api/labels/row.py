@@ -16,7 +16,7 @@ from skep.api.types.services import ServiceSpec
 
 T = TypeVar("T")
 Labels: TypeAlias = Mapping[str, str]
-Release: TypeAlias = Literal["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"]
+Release: TypeAlias = Literal["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"]
 
 PREFIX: Final = "skep."
 _MAX_QUOTED_LENGTH: Final = 100

@@ -62,6 +62,7 @@ class StackDefaults(StrEnum):
     V0_4 = "0.4.0"
     """Compose's behaviour, such as keeping a service on the node that holds its volumes."""
     V0_5 = "0.5.0"
+    V0_6 = "0.6.0"
 
     @classmethod
     def from_level(cls, level: CompatibilityLevel) -> StackDefaults:

@@ -209,7 +209,7 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         assert _update_state(first) == "paused"
         assert "level is 0.2.0" in shell.run(first, example("upgrade.md", "set"))
         assert _update_state(first) == "updating"
-        wait_until(lambda: {_node_level(host) for host in hosts} == {"0.5.0"}, "the nodes' levels")
+        wait_until(lambda: {_node_level(host) for host in hosts} == {"0.6.0"}, "the nodes' levels")
         apply_policy(first, AccessPolicy())  # the rollout and the rotation end under a policy
         wait_until(lambda: "administrator" in leader.skep("auth", "whoami"), "the policy", 60)
         first.skep("rollout", "promote", "web")
@@ -242,7 +242,7 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
         wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
         before = container_ids(hosts)
         check = first.skep("upgrade", "--check")
-        assert "level is 0.3.0. These changes wait for `skep compatibility set 0.5.0`" in check
+        assert "level is 0.3.0. These changes wait for `skep compatibility set 0.6.0`" in check
         assert "corrections since 0.3.0" in check
         assert "a new stack gets the defaults 0.3.0" in check
         file = tmp_path / "new.yml"

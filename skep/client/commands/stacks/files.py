@@ -198,7 +198,7 @@ CONFIG = Command(
     examples=(
         "skep stack config",
         "skep stack config -c base.yml -c prod.yml --env-file prod.env shop",
-        "skep stack config --defaults 0.5.0  # as for a new stack in a new cluster",
+        "skep stack config --defaults 0.6.0  # as for a new stack in a new cluster",
         "skep stack config -q  # check the files",
     ),
     add_arguments=_add_config_arguments,

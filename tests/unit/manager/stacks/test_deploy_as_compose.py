@@ -61,14 +61,14 @@ def test_older_client_is_warned_only_for_a_stack_of_a_newer_one(shop: Shop) -> N
 
 
 def test_project_outlives_failures_rollbacks_and_other_clients(shop: Shop) -> None:
-    assert get_settings(shop.view, "shop") == StackSettings(Defaults=StackDefaults.V0_5, IsNew=True)
+    assert get_settings(shop.view, "shop") == StackSettings(Defaults=StackDefaults.V0_6, IsNew=True)
 
     shop.deploy(stack(service("web")), Project=_PROJECT)
     shop.deploy(stack(service("web", "v2")))
     shop.deploy(stack(service("web", BROKEN)))
     shop.roll_back(1)
 
-    expected = StackSettings(Defaults=StackDefaults.V0_5, Project=_PROJECT)
+    expected = StackSettings(Defaults=StackDefaults.V0_6, Project=_PROJECT)
     assert get_settings(shop.view, "shop") == expected
 
 

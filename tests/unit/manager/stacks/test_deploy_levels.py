@@ -28,7 +28,13 @@ def release(image, key=b"one"):
 @pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("level", "defaults"),
-    [("0.2.0", "0.3.0"), ("0.3.0", "0.3.0"), ("0.4.0", "0.4.0"), ("0.5.0", "0.5.0")],
+    [
+        ("0.2.0", "0.3.0"),
+        ("0.3.0", "0.3.0"),
+        ("0.4.0", "0.4.0"),
+        ("0.5.0", "0.5.0"),
+        ("0.6.0", "0.6.0"),
+    ],
 )
 def test_new_stack_records_the_level_and_keeps_it_at_every_other(shop, level, defaults):
     shop.set_level(CompatibilityLevel(level))
@@ -107,7 +113,7 @@ def test_revision_of_other_commands_changes_records_the_stacks_defaults(shop):
 
     shop.deploy(release("2"))
 
-    assert [revision.defaults for revision in list_revisions(shop.view, "shop")] == ["0.5.0"] * 3
+    assert [revision.defaults for revision in list_revisions(shop.view, "shop")] == ["0.6.0"] * 3
 
 
 def test_defaults_that_a_manager_cannot_decode_are_refused(monkeypatch):

@@ -969,7 +969,7 @@ export interface StackHistoryEntry {
   Images: Record<string, string>;
   Phase: "images" | "backups" | "data" | "dependencies" | "jobs" | "services" | null;
   Watch: WatchStatus | null;
-  Defaults: "0.3.0" | "0.4.0" | "0.5.0" | null;
+  Defaults: "0.3.0" | "0.4.0" | "0.5.0" | "0.6.0" | null;
   IsInDataPhase?: boolean;
 }
 
@@ -999,7 +999,7 @@ export interface StackRollbackPlan {
   Warnings: Array<string>;
   Errors: Array<string>;
   Hazards: Array<Hazard>;
-  Defaults: "0.3.0" | "0.4.0" | "0.5.0";
+  Defaults: "0.3.0" | "0.4.0" | "0.5.0" | "0.6.0";
 }
 
 export interface StackServiceStatus {
@@ -1017,7 +1017,7 @@ export interface StackStatus {
   Name: string;
   Revision: StackHistoryEntry | null;
   Services: Array<StackServiceStatus>;
-  Defaults: "0.3.0" | "0.4.0" | "0.5.0";
+  Defaults: "0.3.0" | "0.4.0" | "0.5.0" | "0.6.0";
   FailedTasks: Array<FailedTask>;
   Environment?: EnvironmentStatus;
 }
