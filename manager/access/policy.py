@@ -28,7 +28,7 @@ from skep.api.access.grants import NO_POLICY
 from skep.api.access.identity import ANONYMOUS_USER
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.behavior_changes.v0_5 import CONFIRMED_HANDOVERS
+from skep.api.behavior_changes.v0_5_data import CONFIRMED_HANDOVERS
 from skep.api.errors import NotFound
 from skep.api.ids import new_object_id
 from skep.api.types.access import AccessChange, AccessPolicy, Grant, ScopeStatus

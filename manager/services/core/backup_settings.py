@@ -26,7 +26,7 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
 from manager.state.queries.volume_ids import VolumeID, find_volume_owner, list_volume_claims
-from skep.api.behavior_changes.v0_5 import TRIAL_RESTORES
+from skep.api.behavior_changes.v0_5_data import TRIAL_RESTORES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.row import Label, Labels
 from skep.api.labels.table.backups import (

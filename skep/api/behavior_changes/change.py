@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from skep.api.behavior_changes.stored import Predicate, no_object
 from skep.api.compatibility import CompatibilityLevel
 
 
@@ -12,6 +13,7 @@ class BehaviorChange(Struct, frozen=True):
 
     subject, before, after:  the old and new behaviour. `subject` followed by either `before` or
         `after` forms a sentence.
+    affects:  names the stored objects that the upgrade or the new level can affect.
     is_gated:  whether older levels keep the old behaviour. If False, the change always applies.
     needs_swarm:  the change does not affect nodes outside a swarm.
     level:  that of the release which made the change.
@@ -21,6 +23,7 @@ class BehaviorChange(Struct, frozen=True):
     subject: str
     before: str
     after: str
+    affects: Predicate = no_object
     is_gated: bool = True
     needs_swarm: bool = True
     level: CompatibilityLevel = CompatibilityLevel.V0_3

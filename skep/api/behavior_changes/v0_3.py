@@ -5,7 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from skep.api.behavior_changes import predicates
 from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.stored import services
 from skep.api.compatibility import CompatibilityLevel
 
 _gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_3)
@@ -17,11 +19,13 @@ ROLLOUT_STATES: Final = _gated(
     "after an abort",
     "is `updating` at a gate, where `docker service update` waits, and `rollback_paused` after an "
     "abort",
+    affects=services(predicates.has_rollouts),
 )
 ROLLOUT_STATUS: Final = _gated(
     "`skep rollout status`",
     "prints one line, and with `--watch` waits at every pause, and exits with 0 or 1",
     "also prints tables, and with `--watch` exits with 3 at a failure's pause and 5 after an error",
+    affects=services(predicates.has_rollouts),
 )
 HISTORIES: Final = _gated(
     "`skep service history` and `skep rollout history`",
@@ -49,9 +53,13 @@ MISTYPED_LABELS: Final = _gated(
     "gets a warning",
     "is refused",
     needs_swarm=False,
+    affects=services(predicates.has_unread_label),
 )
 FILE_MODE_ZERO: Final = _gated(
-    "a secret or config with mode 0", "gets mode 0444", "gets mode 0, as with Docker"
+    "a secret or config with mode 0",
+    "gets mode 0444",
+    "gets mode 0, as with Docker",
+    affects=services(predicates.has_mode_zero_file),
 )
 PRUNE_EXCLUSIONS: Final = _gated(
     "a prune with several `label!=` filters",
@@ -63,11 +71,13 @@ DRAIN_ORDER: Final = _gated(
     "a drain without `skep.drain.order`",
     "stops each task before its replacement starts",
     "starts the replacement first if the two tasks may overlap",
+    affects=services(predicates.may_start_first_in_drains),
 )
 TRAEFIK_DELAY: Final = _gated(
     "a task with Traefik's labels and no `skep.stop-delay`",
     "stops at once",
     "stops 18 seconds after it leaves Traefik's list",
+    affects=services(predicates.has_traefik_delay),
 )
 DRAIN_BUDGET: Final = _ungated(
     "a drain",
@@ -78,11 +88,13 @@ ROLLOUT_ENDPOINTS: Final = _ungated(
     "a rollout that changes or removes a published port, network or alias",
     "cuts the old tasks off",
     "is refused",
+    affects=services(predicates.has_rollouts),
 )
 ROLLOUT_CONNECTIONS: Final = _ungated(
     "a rollout",
     "keeps connections to a side without a share, and the checks that it began with",
     "resets those connections, and follows changed labels of checks",
+    affects=services(predicates.has_rollouts),
 )
 REMOVAL_IN_USE: Final = _ungated(
     "a secret, config or network that only old tasks or a rollout need",
@@ -93,6 +105,7 @@ NEW_LABELS: Final = _ungated(
     "a label of a feature of 0.3.0, such as `skep.stateful`",
     "has no effect",
     "takes effect, and a new invalid value is refused",
+    affects=services(predicates.has_label_added_after_v0_2),
 )
 MOVED_TAGS: Final = _ungated(
     "a task whose image has no digest", "uses the node's image", "pulls it if its tag has moved"
@@ -158,7 +171,10 @@ DATA_ROOT_BINDS: Final = _ungated(
     needs_swarm=False,
 )
 DOCKER_SOCKET: Final = _ungated(
-    "a task that mounts `/var/run/docker.sock`", "gets that file", "gets Skep's socket"
+    "a task that mounts `/var/run/docker.sock`",
+    "gets that file",
+    "gets Skep's socket",
+    affects=services(predicates.mounts_docker_socket),
 )
 PULLED_PLATFORMS: Final = _ungated(
     "`docker pull --platform`",

@@ -5,17 +5,21 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from skep.api.behavior_changes import predicates
 from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.stored import no_object, services
 from skep.api.compatibility import CompatibilityLevel
 
 _gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_4)
-_stack_default: Final = partial(_gated, per_stack=True)
+# A stored stack keeps its defaults, whatever the release and the level.
+_stack_default: Final = partial(_gated, per_stack=True, affects=no_object)
 _corrected: Final = partial(_gated, is_gated=False)
 
 HTTP_RETRIES: Final = _gated(
     "an idempotent request whose task is lost, without `skep.http.retry`",
     "fails once the gateway has sent it",
     "is sent once more, to another task",
+    affects=services(predicates.has_default_retries),
 )
 ABSENT_DAEMON_UPDATES: Final = _gated(
     "an update while a node's daemon is away, if a task with data there shares a network with it",
@@ -183,7 +187,10 @@ CHECKOUT_COMMITS: Final = _stack_default(
     "records the commit of the checkout",
 )
 FORCED_RUNS: Final = _corrected(
-    "`docker service update --force` on a scheduled job", "starts nothing", "runs the job"
+    "`docker service update --force` on a scheduled job",
+    "starts nothing",
+    "runs the job",
+    affects=services(predicates.has_schedule),
 )
 VAULT_VALUES: Final = _corrected(
     "a template of a secret from Vault",

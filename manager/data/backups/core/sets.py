@@ -18,7 +18,7 @@ from manager.state.objects.node import node_volume_id
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import VolumeID
-from skep.api.behavior_changes.v0_5 import VOLUME_SETS
+from skep.api.behavior_changes.v0_5_data import VOLUME_SETS
 from skep.api.types.node_volumes import VolumeStorage
 
 

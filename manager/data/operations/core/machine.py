@@ -39,7 +39,7 @@ from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.preview_volumes import with_preview_label
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import VolumeBusy
-from skep.api.behavior_changes.v0_5 import RESTORES_GO_FIRST
+from skep.api.behavior_changes.v0_5_data import RESTORES_GO_FIRST
 from skep.api.errors import Conflict
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationKind as Kind

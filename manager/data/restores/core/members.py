@@ -29,7 +29,7 @@ from manager.state.refs import resolve
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.anonymous_volumes import is_anonymous_volume_name
-from skep.api.behavior_changes.v0_5 import VOLUME_SETS
+from skep.api.behavior_changes.v0_5_data import VOLUME_SETS
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.restores import VolumeRestoreRequest
 

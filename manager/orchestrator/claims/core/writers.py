@@ -31,7 +31,7 @@ from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.targets import is_live_task
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
-from skep.api.behavior_changes.v0_5 import PRIVATE_DATA
+from skep.api.behavior_changes.v0_5_data import PRIVATE_DATA
 from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
