@@ -9,8 +9,8 @@ from skep.api.errors import Unavailable
 from skep.client.connection.api_client import ErrorResponse
 from skep.client.machines.core.package import Build, PackageInfo
 from skep.client.machines.machine import ScriptResult
-from skep.client.machines.package_files import Package
-from skep.client.machines.package_install import RESERVATION_FILE
+from skep.client.machines.packages.files import Package
+from skep.client.machines.packages.install import RESERVATION_FILE
 from skep.client.machines.upgrade.prepare import Request, make_plan, open_fleet
 from skep.client.machines.upgrade.run import Upgrade
 from tests.fakes.debian_package import DEBIAN_12, format_control

@@ -20,7 +20,7 @@ from skep.client.machines.core.removal_steps import describe_kept_root
 from skep.client.machines.firewall import remove_rules
 from skep.client.machines.local_data import read_local_data
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_install import CACHE_DIR, PACKAGED_CONFIG
+from skep.client.machines.packages.install import CACHE_DIR, PACKAGED_CONFIG
 from skep.client.machines.record import update_record
 
 _LEAVE_TIMEOUT_S: Final = 600.0

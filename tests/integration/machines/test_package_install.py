@@ -11,8 +11,8 @@ import pytest
 from skep.api.errors import InvalidArgument, Unavailable
 from skep.client.machines import apt
 from skep.client.machines.core.destination import Destination
-from skep.client.machines.package_files import read_package
-from skep.client.machines.package_install import (
+from skep.client.machines.packages.files import read_package
+from skep.client.machines.packages.install import (
     KEPT_PACKAGE,
     Superseded,
     fetch_package,
@@ -36,7 +36,7 @@ import shutil
 from skep.client.machines.connections import SshConnections
 from skep.client.machines.core.destination import Destination
 from skep.client.machines.facts import read_facts
-from skep.client.machines.packages import PackageFinder, get_platform
+from skep.client.machines.packages.finder import PackageFinder, get_platform
 with SshConnections() as ssh, PackageFinder([]) as finder:
     machine = ssh.open(Destination("node1", "admin"))
     shutil.copy(finder.find_newest(machine, get_platform(read_facts(machine))).path, "skep.deb")

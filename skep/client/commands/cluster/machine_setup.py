@@ -20,7 +20,7 @@ from skep.client.command import Command, UsageError
 from skep.client.connection.api_client import connect
 from skep.client.machines.connections import SshConnections, add_ssh_flags
 from skep.client.machines.core.destination import parse_destination
-from skep.client.machines.packages import PackageFinder, add_package_flag
+from skep.client.machines.packages.finder import PackageFinder, add_package_flag
 from skep.client.machines.plan import add_plan_flags
 from skep.client.machines.setup.add import add_nodes
 from skep.client.machines.setup.init import init_cluster

@@ -19,7 +19,7 @@ from skep.client.docker_config import get_config_dir
 from skep.client.exit_codes import ExitCode
 from skep.client.machines.connections import Connector, SshConnections, add_ssh_flags
 from skep.client.machines.core.destination import Destination, parse_destination
-from skep.client.machines.packages import PackageFinder, add_package_flag
+from skep.client.machines.packages.finder import PackageFinder, add_package_flag
 from skep.client.machines.plan import add_plan_flags, confirm_plan, print_plan
 from skep.client.machines.upgrade import peer_port
 from skep.client.machines.upgrade.core.claim import ClaimLost

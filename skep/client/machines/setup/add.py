@@ -17,9 +17,9 @@ from skep.client.machines.core.firewall import Firewall
 from skep.client.machines.core.package import Build
 from skep.client.machines.firewall import add_rules, read_firewalls, remove_rules
 from skep.client.machines.machine import Machine, run_in_parallel, run_on_all
-from skep.client.machines.package_files import Package
-from skep.client.machines.package_install import read_installation
-from skep.client.machines.packages import PackageFinder, get_platform
+from skep.client.machines.packages.files import Package
+from skep.client.machines.packages.finder import PackageFinder, get_platform
+from skep.client.machines.packages.install import read_installation
 from skep.client.machines.plan import print_step
 from skep.client.machines.setup.consent import agree_on_plan, raise_problems
 from skep.client.machines.setup.core import steps

@@ -20,8 +20,8 @@ from skep.client.machines.core.destination import NO_DOCKER_HINT, format_removal
 from skep.client.machines.firewall import add_rules
 from skep.client.machines.locate import fetch_membership
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_files import Package
-from skep.client.machines.packages import PackageFinder, get_platform
+from skep.client.machines.packages.files import Package
+from skep.client.machines.packages.finder import PackageFinder, get_platform
 from skep.client.machines.plan import print_step
 from skep.client.machines.setup.consent import agree_on_plan, raise_problems
 from skep.client.machines.setup.context import (

@@ -11,8 +11,8 @@ from skep.api.errors import SkepError, Unavailable
 from skep.client.machines.apt import install_from_distribution, list_packages
 from skep.client.machines.core.record import Record
 from skep.client.machines.machine import Machine, ScriptFailed
-from skep.client.machines.package_files import Package
-from skep.client.machines.package_install import install_package
+from skep.client.machines.packages.files import Package
+from skep.client.machines.packages.install import install_package
 from skep.client.machines.plan import print_step
 from skep.client.machines.record import update_record
 from skep.client.machines.setup.core.hosts import Cluster, Host

@@ -20,7 +20,7 @@ from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.machines.conditions import TimedOut
 from skep.client.machines.locate import fetch_membership
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_files import Package
+from skep.client.machines.packages.files import Package
 from skep.client.machines.plan import print_step
 from skep.client.machines.record import update_record
 from skep.client.machines.setup.core.addresses import build_address_flags

@@ -20,7 +20,7 @@ from skep.client.machines.facts import read_facts
 from skep.client.machines.firewall import read_firewalls
 from skep.client.machines.locate import fetch_membership, fetch_swarm_info, open_node
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_install import read_installation
+from skep.client.machines.packages.install import read_installation
 from skep.client.machines.plan import print_step
 from skep.client.machines.record import read_record
 from skep.client.machines.setup.core.hosts import Cluster, Host, Manager

@@ -21,14 +21,14 @@ from skep.client.machines.core.package import Build
 from skep.client.machines.core.record import Record
 from skep.client.machines.facts import read_facts
 from skep.client.machines.machine import Machine, ScriptResult
-from skep.client.machines.package_files import Package
-from skep.client.machines.package_install import (
+from skep.client.machines.packages.files import Package
+from skep.client.machines.packages.finder import get_platform
+from skep.client.machines.packages.install import (
     CACHE_DIR,
     RESERVATION_FILE,
     read_installation,
     stage_package,
 )
-from skep.client.machines.packages import get_platform
 from skep.client.machines.record import update_record
 from skep.client.machines.upgrade.core.cluster import ALIASES_FILE
 from skep.client.machines.upgrade.core.order import Container, Daemon

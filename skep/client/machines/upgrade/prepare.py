@@ -14,9 +14,9 @@ from skep.client.machines.connections import Connector
 from skep.client.machines.core.destination import Destination
 from skep.client.machines.locate import find_destination
 from skep.client.machines.machine import Machine, run_in_parallel
-from skep.client.machines.package_files import Package
-from skep.client.machines.package_install import unstage_package
-from skep.client.machines.packages import PackageFinder
+from skep.client.machines.packages.files import Package
+from skep.client.machines.packages.finder import PackageFinder
+from skep.client.machines.packages.install import unstage_package
 from skep.client.machines.upgrade.core.claim import Claim, read_claim
 from skep.client.machines.upgrade.core.cluster import (
     Cluster,

@@ -15,7 +15,7 @@ from skep.api.types.nodes import Node
 from skep.client.machines.conditions import QUIET_S, TimedOut, wait_until
 from skep.client.machines.core.package import Build
 from skep.client.machines.machine import ScriptFailed
-from skep.client.machines.package_install import Superseded, install_package, reserve_installation
+from skep.client.machines.packages.install import Superseded, install_package, reserve_installation
 from skep.client.machines.plan import print_step
 from skep.client.machines.upgrade import node as steps
 from skep.client.machines.upgrade.core import claim as claims

@@ -15,7 +15,7 @@ from skep.client.machines import uninstall
 from skep.client.machines.core.record import Departure, Record
 from skep.client.machines.core.removal_state import MachineState
 from skep.client.machines.machine import ScriptResult
-from skep.client.machines.package_install import PACKAGED_CONFIG
+from skep.client.machines.packages.install import PACKAGED_CONFIG
 from skep.client.machines.setup.context import DOCKER_RELAY
 from tests.fakes.machine import FakeMachine
 

@@ -13,9 +13,10 @@ from skep.api.types.nodes import Node
 from skep.api.types.swarm import PeerNode, SwarmInfo
 from skep.client.connection.api_client import ErrorResponse
 from skep.client.core.endpoint import Endpoint
-from skep.client.machines import conditions, packages
+from skep.client.machines import conditions
 from skep.client.machines.core.destination import parse_destination
-from skep.client.machines.package_install import Installation
+from skep.client.machines.packages import finder
+from skep.client.machines.packages.install import Installation
 from skep.client.machines.record import read_record
 from skep.client.machines.setup import add, survey
 from skep.client.machines.setup.core.paths import Probes
@@ -247,8 +248,8 @@ def test_worker_does_not_supply_the_package(monkeypatch):
         asked.append(str(machine.destination))
         return Installation()
 
-    monkeypatch.setattr(packages, "read_installation", read_installation)
-    monkeypatch.setattr(packages, "find_clone", lambda: None)
+    monkeypatch.setattr(finder, "read_installation", read_installation)
+    monkeypatch.setattr(finder, "find_clone", lambda: None)
 
     with pytest.raises(SkepError, match="there is no package"):
         swarm.add(3)

@@ -7,26 +7,27 @@ from pathlib import Path
 import pytest
 
 from skep.api.errors import Internal, InvalidArgument, NotFound
-from skep.client.machines import package_source, packages
 from skep.client.machines.core.package import Build, PackageInfo
 from skep.client.machines.machine import ScriptResult
-from skep.client.machines.package_clone import Clone, find_clone
-from skep.client.machines.package_install import PACKAGED_CONFIG
-from skep.client.machines.package_source import Source
-from skep.client.machines.packages import PackageFinder
+from skep.client.machines.packages import finder as finder_module
+from skep.client.machines.packages import source as package_source
+from skep.client.machines.packages.clone import Clone, find_clone
+from skep.client.machines.packages.finder import PackageFinder
+from skep.client.machines.packages.install import PACKAGED_CONFIG
+from skep.client.machines.packages.source import Source
 from skep.process.version import installed_version
 from tests.fakes.debian_package import DEBIAN_12, DEBIAN_13, format_control, pack_package
 from tests.fakes.machine import FakeMachine
 from tests.fakes.upgrade_cluster import FACTS
 
-REPOSITORY = Path(__file__).parents[5]
+REPOSITORY = Path(__file__).parents[6]
 TARGET = FakeMachine("target")
 
 
 @pytest.fixture(autouse=True)
 def _without_clone(monkeypatch):
-    monkeypatch.setattr(packages, "find_clone", lambda: None)
-    monkeypatch.setattr(packages, "find_installed_source", lambda: None)
+    monkeypatch.setattr(finder_module, "find_clone", lambda: None)
+    monkeypatch.setattr(finder_module, "find_installed_source", lambda: None)
 
 
 @pytest.fixture
@@ -96,7 +97,7 @@ def test_clone_builds_afresh_and_only_its_own_version(tmp_path, monkeypatch):
     script.write_text('#!/bin/sh\ncp "$0.$1" "$SKEP_DIST/x.deb"; echo "$SKEP_DIST/x.deb"')
     script.chmod(0o755)
     script.with_suffix(".sh.debian12").write_bytes(pack_package(revision="fresh"))
-    monkeypatch.setattr(packages, "find_clone", lambda: Clone(tmp_path, "0.4.0"))
+    monkeypatch.setattr(finder_module, "find_clone", lambda: Clone(tmp_path, "0.4.0"))
 
     with PackageFinder([], lambda: [node_with("a", "stale")]) as finder:
         assert finder.find_newest(TARGET, DEBIAN_12).info.build.revision == "fresh"
@@ -109,10 +110,10 @@ def _laptop_that_cannot_build(request, monkeypatch):
     monkeypatch.setattr(package_source, "pack_source", lambda _: b"")
     if request.param == "wheel":
         source = Source("0.4.0", REPOSITORY)
-        monkeypatch.setattr(packages, "find_installed_source", lambda: source)
+        monkeypatch.setattr(finder_module, "find_installed_source", lambda: source)
     else:
-        monkeypatch.setattr(packages, "find_clone", lambda: Clone(REPOSITORY, "0.4.0"))
-        monkeypatch.setattr(packages, "can_build_here", lambda: False)
+        monkeypatch.setattr(finder_module, "find_clone", lambda: Clone(REPOSITORY, "0.4.0"))
+        monkeypatch.setattr(finder_module, "can_build_here", lambda: False)
 
 
 def builder(name):

@@ -20,9 +20,9 @@ from msgspec import Struct
 
 from skep.api.errors import Internal, SkepError
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_clone import BUILD_TIMEOUT_S, describe_build_failure
-from skep.client.machines.package_files import Package, read_package
-from skep.client.machines.package_install import CACHE_DIR
+from skep.client.machines.packages.clone import BUILD_TIMEOUT_S, describe_build_failure
+from skep.client.machines.packages.files import Package, read_package
+from skep.client.machines.packages.install import CACHE_DIR
 from skep.process.version import DISTRIBUTION, installed_version
 
 _PYTHON_PACKAGES: Final = ("agent", "engine", "manager", "protos", "skep")
@@ -65,7 +65,7 @@ def find_installed_source() -> Source | None:
         for file in files(DISTRIBUTION) or ():
             if file.match(f"{_DATA_DIR}/pyproject.toml"):
                 prefix = Path(file.locate()).parents[2]
-                return Source(installed_version(), Path(__file__).parents[3], prefix)
+                return Source(installed_version(), Path(__file__).parents[4], prefix)
     return None
 
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from skep.client.machines import package_source
-from skep.client.machines.package_source import Source, pack_source
+from skep.client.machines.packages import source as package_source
+from skep.client.machines.packages.source import Source, pack_source
 
-REPOSITORY = Path(__file__).parents[5]
+REPOSITORY = Path(__file__).parents[6]
 _PROJECT = '[tool.setuptools.data-files]\n"share/skep" = ["pyproject.toml", "packaging/*.sh"]\n'
 
 

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from skep.api.errors import Internal
 from skep.client.machines.core.package import Platform
-from skep.client.machines.package_files import Package, read_package
+from skep.client.machines.packages.files import Package, read_package
 from skep.process.version import DISTRIBUTION
 
 _SCRIPT: Final = "packaging/deb/build.sh"
@@ -36,7 +36,7 @@ class Clone(Struct, frozen=True):
 
 def find_clone() -> Clone | None:
     """Return the clone that this program runs from, or that pip recorded as its source."""
-    for path in (Path(__file__).parents[3], _find_install_source()):
+    for path in (Path(__file__).parents[4], _find_install_source()):
         if path is not None and (path / _SCRIPT).is_file():
             with suppress(OSError, ValueError, KeyError):
                 project = tomllib.loads((path / "pyproject.toml").read_text("utf-8"))["project"]

@@ -1,4 +1,4 @@
-"""Find Skep's Debian package for a machine. `package_install.py` installs it.
+"""Find Skep's Debian package for a machine. `install.py` installs it.
 
 with PackageFinder(args.package, open_nodes) as finder:
     package = finder.find(machine, get_platform(facts), Build(version, revision))
@@ -26,11 +26,11 @@ from skep.client.machines.core.package import (
 )
 from skep.client.machines.facts import read_facts
 from skep.client.machines.machine import Machine
-from skep.client.machines.package_clone import build_package, can_build_here, find_clone
-from skep.client.machines.package_download import download_package
-from skep.client.machines.package_files import Package, read_package
-from skep.client.machines.package_install import fetch_package, read_installation
-from skep.client.machines.package_source import Source, build_on_machine, find_installed_source
+from skep.client.machines.packages.clone import build_package, can_build_here, find_clone
+from skep.client.machines.packages.download import download_package
+from skep.client.machines.packages.files import Package, read_package
+from skep.client.machines.packages.install import fetch_package, read_installation
+from skep.client.machines.packages.source import Source, build_on_machine, find_installed_source
 from skep.client.output.terminal import print_error, print_warning
 from skep.process.version import installed_version
 

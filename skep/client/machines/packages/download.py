@@ -12,7 +12,7 @@ from urllib.parse import SplitResult, unquote, urljoin, urlsplit
 from skep.api.errors import InvalidArgument, Unavailable
 from skep.api.outbound.blocking import NoResponse, open_response
 from skep.api.outbound.tls import create_client_context
-from skep.client.machines.package_files import MAX_PACKAGE_BYTES, Package, read_package
+from skep.client.machines.packages.files import MAX_PACKAGE_BYTES, Package, read_package
 
 _CHUNK_BYTES: Final = 1 << 20
 _TIMEOUT_S: Final = 60.0

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.api.errors import InvalidArgument
-from skep.client.machines.package_files import read_package
+from skep.client.machines.packages.files import read_package
 from tests.fakes.debian_package import pack_package
 
 CONTENT = pack_package()

@@ -9,8 +9,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from skep.api.errors import InvalidArgument, Unavailable
-from skep.client.machines import package_download
-from skep.client.machines.package_download import download_package
+from skep.client.machines.packages import download
+from skep.client.machines.packages.download import download_package
 from tests.fakes.debian_package import pack_package
 from tests.support.certificates import make_certificates
 
@@ -114,7 +114,7 @@ def test_interrupted_download_without_a_checksum_is_refused(secure_address, tmp_
 
 
 def test_download_past_the_limit_is_refused(address, tmp_path, monkeypatch):
-    monkeypatch.setattr(package_download, "MAX_PACKAGE_BYTES", len(CONTENT) - 1)
+    monkeypatch.setattr(download, "MAX_PACKAGE_BYTES", len(CONTENT) - 1)
 
     with pytest.raises(InvalidArgument, match="too large"):
         download_package(f"{address}/skep.deb{CHECKSUM}", tmp_path)

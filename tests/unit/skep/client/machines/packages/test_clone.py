@@ -5,7 +5,7 @@ import tempfile
 import pytest
 
 from skep.api.errors import Internal
-from skep.client.machines.package_clone import Clone, build_package
+from skep.client.machines.packages.clone import Clone, build_package
 from tests.fakes.debian_package import DEBIAN_12
 
 

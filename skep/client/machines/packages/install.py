@@ -13,7 +13,7 @@ from skep.api.errors import Conflict, InvalidArgument
 from skep.client.machines.apt import INSTALL_TIMEOUT_S, LOCK_FILE, run_detached
 from skep.client.machines.core.package import PackageInfo, parse_control, parse_file_name
 from skep.client.machines.machine import Machine, ScriptFailed
-from skep.client.machines.package_files import Package, read_package
+from skep.client.machines.packages.files import Package, read_package
 
 CACHE_DIR: Final = "/var/cache/skep"
 KEPT_PACKAGE: Final = f"{CACHE_DIR}/skep.deb"

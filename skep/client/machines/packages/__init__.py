@@ -1,0 +1,1 @@
+"""Skep's Debian package: its sources, and its installation on a machine."""
