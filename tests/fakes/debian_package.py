@@ -4,6 +4,7 @@ import io
 import tarfile
 
 from skep.client.machines.core.package import Build, PackageInfo, Platform
+from tests.fakes.machine import FakeMachine
 
 DEBIAN_12, DEBIAN_13 = Platform("debian12", "amd64"), Platform("debian13", "amd64")
 
@@ -30,3 +31,12 @@ def pack_package(version="0.4.0", revision="bbbbbbb", platform=DEBIAN_12, contro
         b"%-48b%-10d`\n%b" % (name, len(data), data) + b"\n" * (len(data) % 2)
         for name, data in members.items()
     )
+
+
+def node_with(name, revision, platform=DEBIAN_12, version="0.4.0"):
+    """Return a node that has installed a package, and serves it."""
+    node = FakeMachine(name)
+    control = format_control(PackageInfo(Build(version, revision), platform))
+    node.answers = {"mktemp": "/x", "flock": f"Status: install ok installed\n{control}"}
+    node.files["/x/skep.deb"] = pack_package(version, revision, platform)
+    return node

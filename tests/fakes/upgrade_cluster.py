@@ -139,6 +139,9 @@ class FakeCluster:
             raise ErrorResponse("page not found", 404)
         return responses[path]
 
+    def predict_newest_build(self):
+        return None
+
     def find_newest_version(self):
         return NEW.version
 

@@ -84,6 +84,7 @@ def _upgrade(args: argparse.Namespace) -> ExitCode:
     with SshConnections(args.sudo_password_file) as connector:
         fleet = open_fleet(_choose_api(api, connector, request), connector, request)
         with PackageFinder(args.package, fleet.list_manager_machines) as finder:
+            print_lines([finder.describe_newest_version()])
             plan = make_plan(fleet, finder)
             if plan.packages or fleet.claim:
                 if not _prepare(args, plan):

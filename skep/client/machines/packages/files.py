@@ -17,6 +17,7 @@ from skep.api.errors import InvalidArgument
 from skep.client.machines.core.package import PackageInfo, parse_control, parse_file_name
 
 MAX_PACKAGE_BYTES: Final = 512 << 20
+NO_PROOF: Final = "not verified"
 _MAX_CONTROL_BYTES: Final = 1 << 20
 _ARCHIVE_MAGIC: Final = b"!<arch>\n"
 _MEMBER_HEADER_BYTES: Final = 60
@@ -25,15 +26,20 @@ _TIMEOUT_S: Final = 60.0
 
 
 class Package(Struct, frozen=True):
-    """A package in a local file. `origin` tells the user where it came from."""
+    """A package in a local file.
+
+    origin:  where it came from, for the user.
+    proof:   how it was verified, for the user; "" for a build or a manager's copy.
+    """
 
     info: PackageInfo
     path: Path
     sha256: str
     origin: str
+    proof: str = ""
 
     def __str__(self) -> str:
-        return f"{self.info}, from {self.origin}"
+        return f"{self.info}, from {self.origin}" + (f" ({self.proof})" if self.proof else "")
 
 
 def read_package(path: Path, origin: str) -> Package:

@@ -15,7 +15,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, Self
 
-from skep.api.errors import InvalidArgument, NotFound, SkepError
+from msgspec.structs import replace
+
+from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from skep.client.machines.core.facts import Facts
 from skep.client.machines.core.package import (
     Build,
@@ -24,15 +26,18 @@ from skep.client.machines.core.package import (
     parse_version,
     select_package,
 )
+from skep.client.machines.core.release import is_version
 from skep.client.machines.facts import read_facts
 from skep.client.machines.machine import Machine
 from skep.client.machines.packages.clone import build_package, can_build_here, find_clone
 from skep.client.machines.packages.download import download_package
-from skep.client.machines.packages.files import Package, read_package
+from skep.client.machines.packages.files import NO_PROOF, Package, read_package
 from skep.client.machines.packages.install import fetch_package, read_installation
+from skep.client.machines.packages.release import Release, list_releases, locate_published_release
+from skep.client.machines.packages.signature import read_publisher
 from skep.client.machines.packages.source import Source, build_on_machine, find_installed_source
 from skep.client.output.terminal import print_error, print_warning
-from skep.process.version import installed_version
+from skep.process.version import installed_version, revision
 
 _MAX_PACKAGES_IN_FOLDER: Final = 100
 
@@ -43,10 +48,11 @@ def add_package_flag(parser: argparse.ArgumentParser) -> None:
         "--package",
         action="append",
         default=[],
-        metavar="FILE",
-        help="Skep's Debian package: a file, a folder, or an https address, which may end with "
-        "#sha256=DIGEST; repeat it for several systems (default: that of a manager, or a build "
-        "of this command's source, here or on the machine)",
+        metavar="SOURCE",
+        help="a release, as its folder or the address of its SHA256SUMS; or Skep's Debian package, "
+        "as a file, a folder or an https address. An address may end with #sha256=DIGEST. Repeat "
+        "it for several systems (default: the published release, a manager's package, or a build "
+        "of this command's source)",
     )
 
 
@@ -56,7 +62,7 @@ def get_platform(facts: Facts) -> Platform:
 
 
 class PackageFinder:
-    """Finds packages in local files. As a context manager, it deletes its downloads and builds.
+    """Chooses the source of each package. As a context manager, it deletes downloads and builds.
 
     sources:     the values of --package. If there are any, no other source is used.
     open_nodes:  yields the nodes that may serve or build a package for others, the best first.
@@ -69,6 +75,7 @@ class PackageFinder:
         self._open_nodes = open_nodes
         self._folder = ""
         self._packages: dict[Platform, Package] = {}
+        self._published: dict[str, Release] = {}
 
     def __enter__(self) -> Self:
         self._folder = tempfile.mkdtemp(prefix="skep-packages-")
@@ -80,10 +87,25 @@ class PackageFinder:
     def find_newest_version(self) -> str:
         """Return the newest version of --package, else that of the clone, else this program's."""
         if self._sources:
-            versions = (package.info.build.version for package in self._named_packages)
+            versions = [package.info.build.version for package in self._named_packages]
+            versions += (release.version for release in self._named_releases)
             return max(versions, key=parse_version)
         clone = find_clone()
         return clone.version if clone else installed_version()
+
+    def describe_newest_version(self) -> str:
+        """Return a sentence that says why `find_newest_version` chooses its version."""
+        version = self.find_newest_version()
+        if self._sources:
+            return f"Skep {version} is the newest version in --package."
+        if clone := find_clone():
+            return f"Skep {version} is the version of the clone {clone.path}."
+        return f"Skep {version} is this command's version. For a later one, renew `skep` first."
+
+    def predict_newest_build(self) -> Build | None:
+        """Return the build that `find_newest` would download, if it is this program's own."""
+        is_own = not self._sources and not find_clone() and read_publisher() and revision()
+        return Build(installed_version(), revision()) if is_own else None
 
     def find_newest(self, machine: Machine, platform: Platform) -> Package:
         """Return a machine's package for a new cluster or an upgrade. Errors: SkepError.
@@ -103,20 +125,74 @@ class PackageFinder:
         if platform in self._packages:
             return self._packages[platform]
         if self._sources:
-            by_info = {package.info: package for package in self._named_packages}
-            package = by_info[select_package(list(by_info), platform, wanted)]
-            self._packages[platform] = package
-        elif fetched := self._fetch_from_node(platform, wanted):
-            package = self._packages[platform] = fetched
+            package = self._packages[platform] = self._find_named(platform, wanted)
         else:
-            package = self._build(machine, platform, wanted)
+            package = self._find_unnamed(machine, platform, wanted)
         if not package.info.build.matches(wanted):
             print_warning(f"the cluster runs Skep {wanted}, but the package is {package}")
         return package
 
+    def _find_named(self, platform: Platform, wanted: Build) -> Package:
+        """Take a package from --package: a plain one if it fits, else that of a release."""
+        by_info = {package.info: package for package in self._named_packages}
+        fits = any((x.platform, x.build.version) == (platform, wanted.version) for x in by_info)
+        if fits or not self._named_releases:
+            return by_info[select_package(list(by_info), platform, wanted)]
+        releases = [x for x in self._named_releases if x.version == wanted.version]
+        if not releases:
+            versions = sorted({x.version for x in self._named_releases}, key=parse_version)
+            raise InvalidArgument(
+                f"--package has no release {wanted.version}, only {', '.join(versions)}: "
+                "name that release, or its package for this machine"
+            )
+        release = next((x for x in releases if platform in x.manifest.packages), releases[0])
+        return release.fetch_package(platform, self._make_folder())
+
+    def _find_unnamed(self, machine: Machine, platform: Platform, wanted: Build) -> Package:
+        """Take the published package, else a manager's, else a build.
+
+        A release that is missing or out of reach leaves the other sources. A release that fails
+        its verification ends the search, because the user must learn of it.
+        """
+        published, failure = None, None
+        try:
+            published = self._fetch_published(platform, wanted.version)
+        except (NotFound, Unavailable) as error:
+            failure = error
+        if published and published.info.build.matches(wanted):
+            self._packages[platform] = published
+            return published
+        if isinstance(failure, Unavailable):
+            print_warning(f"{failure.message}; looking for another source")
+        # The cluster may run its own build of a published version.
+        if package := self._fetch_from_node(platform, wanted) or published:
+            self._packages[platform] = package
+            return package
+        if failure and not ((source := _find_source()) and source.version == wanted.version):
+            raise type(failure)(
+                f"{failure.message}; and no manager has Skep {wanted.version} for {platform}. "
+                "Name a copy of the release, or a package, with --package"
+            ) from failure
+        return self._build(machine, platform, wanted)
+
+    def _fetch_published(self, platform: Platform, version: str) -> Package | None:
+        if (publisher := read_publisher()) is None or not is_version(version):
+            return None
+        release = self._published.setdefault(version, locate_published_release(publisher, version))
+        return release.fetch_package(platform, self._make_folder())
+
+    @cached_property
+    def _releases_by_source(self) -> dict[str, list[Release]]:
+        return {source: list_releases(source) for source in self._sources}
+
+    @cached_property
+    def _named_releases(self) -> list[Release]:
+        return [release for releases in self._releases_by_source.values() for release in releases]
+
     @cached_property
     def _named_packages(self) -> list[Package]:
-        return [package for source in self._sources for package in self._read_source(source)]
+        sources = (source for source, releases in self._releases_by_source.items() if not releases)
+        return [package for source in sources for package in self._read_source(source)]
 
     def _read_source(self, source: str) -> Iterator[Package]:
         if "://" in source:
@@ -126,7 +202,7 @@ class PackageFinder:
         files = sorted(path.glob("skep*.deb")) if source and path.is_dir() else [path]
         if not 0 < len(files) <= _MAX_PACKAGES_IN_FOLDER:
             raise InvalidArgument(f"{source} has {len(files)} files skep*.deb: name the package")
-        yield from (read_package(file, str(file)) for file in files)
+        yield from (replace(read_package(file, str(file)), proof=NO_PROOF) for file in files)
 
     def _fetch_from_node(self, platform: Platform, wanted: Build) -> Package | None:
         for machine in self._list_serving_nodes(platform, wanted):
@@ -156,8 +232,7 @@ class PackageFinder:
         yield from others
 
     def _build(self, machine: Machine, platform: Platform, wanted: Build) -> Package:
-        clone = find_clone()
-        source = Source(clone.version, clone.path) if clone else find_installed_source()
+        clone, source = find_clone(), _find_source()
         if source is None or source.version != wanted.version:
             holder = f"the clone {clone.path}" if clone else "this command"
             raise NotFound(
@@ -182,6 +257,11 @@ class PackageFinder:
     def _make_folder(self) -> Path:
         assert self._folder, "use the finder as a context manager"
         return Path(tempfile.mkdtemp(dir=self._folder))
+
+
+def _find_source() -> Source | None:
+    clone = find_clone()
+    return Source(clone.version, clone.path) if clone else find_installed_source()
 
 
 def _has_platform(machine: Machine, platform: Platform) -> bool:

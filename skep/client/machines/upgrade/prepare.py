@@ -161,6 +161,8 @@ def _plan_node(
     obstacle = find_install_obstacle(host.survey)
     if obstacle and not host.survey.has_package:
         return None if running == version else obstacle  # it may have been upgraded by hand
+    if (build := finder.predict_newest_build()) and host.survey.runs(build):
+        return None  # no download is needed to tell
     package = finder.find_newest(host.machine, host.survey.platform)
     return None if host.survey.runs(package.info.build) else obstacle or package
 

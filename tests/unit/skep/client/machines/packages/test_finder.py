@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from skep.api.errors import Internal, InvalidArgument, NotFound
-from skep.client.machines.core.package import Build, PackageInfo
+from skep.client.machines.core.package import Build
 from skep.client.machines.machine import ScriptResult
 from skep.client.machines.packages import finder as finder_module
 from skep.client.machines.packages import source as package_source
@@ -16,7 +16,7 @@ from skep.client.machines.packages.finder import PackageFinder
 from skep.client.machines.packages.install import PACKAGED_CONFIG
 from skep.client.machines.packages.source import Source
 from skep.process.version import installed_version
-from tests.fakes.debian_package import DEBIAN_12, DEBIAN_13, format_control, pack_package
+from tests.fakes.debian_package import DEBIAN_12, DEBIAN_13, node_with, pack_package
 from tests.fakes.machine import FakeMachine
 from tests.fakes.upgrade_cluster import FACTS
 
@@ -36,14 +36,6 @@ def folder(tmp_path):
     (tmp_path / "skep_new.deb").write_bytes(pack_package("0.10.0"))
     (tmp_path / "skep_13.deb").write_bytes(pack_package("0.9.0", platform=DEBIAN_13))
     return tmp_path
-
-
-def node_with(name, revision, platform=DEBIAN_12):
-    node = FakeMachine(name)
-    control = format_control(PackageInfo(Build("0.4.0", revision), platform))
-    node.answers = {"mktemp": "/x", "flock": f"Status: install ok installed\n{control}"}
-    node.files["/x/skep.deb"] = pack_package("0.4.0", revision, platform)
-    return node
 
 
 def test_folder_serves_the_wanted_version_for_each_system(folder):

@@ -25,6 +25,15 @@ def test_only_nodes_with_another_build_get_a_package(cluster):
     assert set(cluster.plan().packages) == {"idmanager3", "idworker1"}
 
 
+def test_nodes_with_the_build_of_the_release_need_no_download(cluster):
+    for node in cluster.nodes.values():
+        node.build = NEW
+    cluster.predict_newest_build = lambda: NEW
+    cluster.find_newest = lambda *_: pytest.fail("a package was fetched")
+
+    assert cluster.plan().packages == {}
+
+
 def test_downgrade_is_refused_even_for_a_skipped_node(cluster):
     cluster.nodes["worker1"].build = Build("0.10.0")
 
