@@ -19,6 +19,7 @@ from manager.state.objects.node import ManagerMember, Node
 from manager.state.replicated_store import ReplicatedStore
 from manager.swarm.init import new_cluster
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
 from skep.api.types.swarm import SwarmInitRequest
 from skep.transport.channel import Channel
@@ -99,6 +100,14 @@ class SmallCluster:
         self.members.members = [
             member(number, f"m{number}", is_leader=number == 1) for number in range(1, managers + 1)
         ]
+
+    async def set_level(self, level: CompatibilityLevel) -> None:
+        """Store a compatibility level. Without one, the cluster has the level 0.3.0."""
+
+        def change(tx: Transaction) -> None:
+            tx.clusters.update(replace(tx.clusters.require("c1"), compatibility_level=level))
+
+        await self.store.update(change)
 
     async def set_labels(self, labels: dict[str, str]) -> None:
         """Add labels to the swarm, without validation."""

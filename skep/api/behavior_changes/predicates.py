@@ -69,6 +69,12 @@ def may_start_first_in_drains(spec: ServiceSpec) -> bool:
     return bool(ports or spec.TaskTemplate.Networks or spec.Networks)
 
 
+def writes_to_named_volume(spec: ServiceSpec) -> bool:
+    """Return whether a service can write to a named volume."""
+    mounts = get_container(spec).Mounts
+    return any(mount.Type == "volume" and mount.Source and not mount.ReadOnly for mount in mounts)
+
+
 def has_traefik_delay(spec: ServiceSpec) -> bool:
     """Return whether a service gets the default stop delay for Traefik."""
     return get_stop_delay_ns(spec) != get_stop_delay_ns(spec, has_default=False)

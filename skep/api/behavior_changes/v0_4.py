@@ -14,6 +14,8 @@ _gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_4)
 # A stored stack keeps its defaults, whatever the release and the level.
 _stack_default: Final = partial(_gated, per_stack=True, affects=no_object)
 _corrected: Final = partial(_gated, is_gated=False)
+_AT_MOST_ADVICE: Final = "is at most advice of `skep status`"
+_A_WARNING: Final = "is a warning, so `--strict` exits with 1"
 
 HTTP_RETRIES: Final = _gated(
     "an idempotent request whose task is lost, without `skep.http.retry`",
@@ -97,6 +99,50 @@ ROTATION_GATES: Final = _gated(
     "`rotate` or `rollback` of a secret or config, while its rollout waits to be promoted",
     "exits with 0, although the old tasks have the previous version",
     "waits until all tasks have the version",
+)
+SERVICE_WARNINGS: Final = _gated(
+    "a service that has become slow, has often restarted, was killed for lack of memory, or has "
+    "a volume that is low on space",
+    _AT_MOST_ADVICE,
+    _A_WARNING,
+    affects=no_object,
+)
+WAITING_UPDATES: Final = _gated(
+    "an update or a canary whose new task fits no node",
+    "is a change in progress",
+    "is the warning `update-waiting` of `skep status`, so `--strict` exits with 1",
+    affects=no_object,
+)
+DELAYED_STARTS: Final = _gated(
+    "a task whose start is overdue",
+    "is a change in progress",
+    "is the warning `start-delayed` of `skep status`, so `--strict` exits with 1",
+    affects=no_object,
+)
+OVERDUE_JOBS: Final = _gated(
+    "a scheduled job whose run takes far longer than usual, or is still going when the next is due",
+    _AT_MOST_ADVICE,
+    "is the warning `job-overdue`, so `--strict` exits with 1",
+    affects=services(predicates.has_schedule),
+)
+DATA_LEFT_BEHIND: Final = _gated(
+    "a service that has left its data on another node",
+    _AT_MOST_ADVICE,
+    _A_WARNING,
+    affects=services(predicates.writes_to_named_volume),
+)
+NODE_WARNINGS: Final = _gated(
+    "a node with a wrong clock, a scarce disk, or a port that is dropped, taken or not yet open",
+    _AT_MOST_ADVICE,
+    _A_WARNING,
+    affects=no_object,
+)
+NETWORK_WARNINGS: Final = _gated(
+    "a slow or relayed link to the leader, frequent elections, an MTU that is too large, or a "
+    "subnet that hides a node's network",
+    _AT_MOST_ADVICE,
+    _A_WARNING,
+    affects=no_object,
 )
 COMPOSE_RULES: Final = _stack_default(
     "a new stack's file without Compose-only syntax",
@@ -265,23 +311,6 @@ _OTHER_CORRECTIONS_IN_0_4: Final = (
         "is an error of `skep status`",
     ),
     _corrected(
-        "a service that has become slow, restarts often, was killed for lack of memory, or has "
-        "a volume that is low on space",
-        "is not reported",
-        "is a warning of `skep status`, so `--strict` exits with 1",
-    ),
-    _corrected(
-        "an update or a canary whose new task fits no node",
-        "is a change in progress",
-        "is the warning `update-waiting` of `skep status`, so `--strict` exits with 1",
-    ),
-    _corrected(
-        "a scheduled job whose run takes far longer than usual, or is still going when "
-        "the next is due",
-        "is not reported",
-        "is the warning `job-overdue` of `skep status`, so `--strict` exits with 1",
-    ),
-    _corrected(
         "a task with `skep.may-exit` that exits with 0 after five minutes or more, if "
         "nothing needs it",
         "is the error `exited` of `skep status`, unless it is restarted",
@@ -311,11 +340,6 @@ _OTHER_CORRECTIONS_IN_0_4: Final = (
         "a new task of a service that writes to a named volume",
         "goes to the least loaded node, and may be rebalanced",
         "prefers the node that has the volume, and stays there",
-    ),
-    _corrected(
-        "a service that has left its data on another node",
-        "is not reported",
-        "is a warning of `skep status`, so `--strict` exits with 1",
     ),
     _corrected(
         "two stateful services that name one volume",
@@ -374,12 +398,6 @@ _OTHER_CORRECTIONS_IN_0_4: Final = (
         "gets only the tasks that are bound to it, and updates and drains onto it wait",
     ),
     _corrected(
-        "a slow or broken link to the leader, a scarce disk, or a subnet that hides a node's "
-        "network",
-        "is not reported",
-        "is a warning of `skep status`, so `--strict` exits with 1",
-    ),
-    _corrected(
         "a full disk, a stopped, paused or disconnected task, a hanging pull or gateway, or a "
         "firewall that stays flushed",
         "is at most a warning",
@@ -394,11 +412,6 @@ _OTHER_CORRECTIONS_IN_0_4: Final = (
         "the MTU of a container's routes on an overlay network without the MTU option",
         "stays as it was created",
         "follows the narrowest link between nodes",
-    ),
-    _corrected(
-        "a wrong clock, a published port that is dropped or not yet open, or an overdue start",
-        "is not reported",
-        "is a warning of `skep status`, so `--strict` exits with 1",
     ),
     _corrected(
         "a change of autolock or of a node's role",

@@ -61,6 +61,7 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.trust.core.findings import check_trust
 from manager.wireguard.core.findings import check_wireguard
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport
@@ -72,9 +73,14 @@ _CLUSTER: Final = FindingSubject("cluster")
 _Checks: TypeAlias = Iterator[tuple[str, FindingCheck]]
 
 
-def run_checks(view: View, observed: Observations, now_ns: int) -> CheckResults:
-    """Run all checks. A check whose evidence is missing is unknown."""
-    results = CheckResults(may_read_errors=observed.has_cluster_wide_access)
+def run_checks(
+    view: View, observed: Observations, level: CompatibilityLevel, now_ns: int
+) -> CheckResults:
+    """Run all checks, and count their findings as at `level`.
+
+    A check whose evidence is missing is unknown.
+    """
+    results = CheckResults(level, may_read_errors=observed.has_cluster_wide_access)
     for name, error in observed.failed_checks.items():
         results.add_error(name, error)
     results.run(_iter_manager_checks(view, observed, now_ns), CURRENT)

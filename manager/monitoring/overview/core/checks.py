@@ -7,8 +7,10 @@ from typing import Final
 
 from msgspec import Struct
 
+from manager.monitoring.overview.core.gates import apply_gates
 from manager.reporting.finding import FindingCheck, FindingSubject
-from skep.api.types.overview import Finding, StatusCheck
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.overview import Finding, StatusAdvice, StatusCheck
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.overview import StatusCheckState as State
 
@@ -29,9 +31,11 @@ MISSING: Final = Basis(None, is_fresh=False)
 class CheckResults:
     """Collects findings and verdicts. Checks with the same name share their worst verdict."""
 
-    def __init__(self, *, may_read_errors: bool) -> None:
+    def __init__(self, level: CompatibilityLevel, *, may_read_errors: bool) -> None:
         self.findings: list[Finding] = []
+        self.advice: list[StatusAdvice] = []
         self.checks: dict[str, StatusCheck] = {}
+        self._level = level
         self._may_read_errors = may_read_errors
         self._broken: set[str] = set()
 
@@ -40,7 +44,8 @@ class CheckResults:
         for name, check in checks:
             start = len(self.findings)
             try:
-                self.findings.extend(check())
+                for finding in check():
+                    self._add(finding)
             except Exception as error:
                 self.add_error(name, f"{type(error).__name__}: {error}")
             self._record(name, _judge(self.findings[start:], basis), basis)
@@ -51,12 +56,19 @@ class CheckResults:
             return
         self._broken.add(name)
         message = f"the check of {name} failed" + (f": {error}" if self._may_read_errors else "")
-        self.findings.append(
+        self._add(
             FindingSubject("cluster").report_unknown(
                 Level.WARNING, "check-failed", message, "journalctl -u skep"
             )
         )
         self._record(name, State.UNKNOWN, MISSING)
+
+    def _add(self, finding: Finding) -> None:
+        result = apply_gates(finding, self._level)
+        if isinstance(result, Finding):
+            self.findings.append(result)
+        else:
+            self.advice.append(result)
 
     def _record(self, name: str, state: State, basis: Basis) -> None:
         earlier = self.checks.get(name)

@@ -17,9 +17,10 @@ from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.replication import list_group_statuses
 from manager.orchestrator.data_loss.core.hazards import list_cluster_risks
 from manager.state.core.query import View
-from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.compatibility import get_level, is_change_disabled
 from skep.api.behavior_changes.v0_4 import SUGGESTED_COMMANDS
 from skep.api.behavior_changes.v0_5 import GROUPED_FINDINGS
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.overview import Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 
@@ -35,7 +36,7 @@ _KINDS: Final = (
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
     """Return the cluster's problems and the changes in progress."""
-    results = run_checks(view, observed, now_ns)
+    results = run_checks(view, observed, get_level(view), now_ns)
     findings = _arrange(view, results.findings)
     counts = {level: sum(finding.Level is level for finding in findings) for level in Level}
     problem_count = counts[Level.ERROR] + counts[Level.WARNING]
@@ -50,7 +51,7 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         Problems=findings[:problem_count][:MAX_FINDINGS],
         Changes=findings[problem_count:][:MAX_FINDINGS],
         Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
-        Advice=[*quorum_advice, *list_advice(view)],
+        Advice=[*results.advice[:MAX_FINDINGS], *quorum_advice, *list_advice(view)],
         Checks=[*results.checks.values()],
         Groups=list_group_statuses(view, observed.lags, is_stale=not observed.has_leader)[
             :MAX_FINDINGS
@@ -60,8 +61,8 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
 
 
 def list_findings(view: View, observed: Observations, now_ns: int) -> list[Finding]:
-    """Return all findings, the most severe first."""
-    return _arrange(view, run_checks(view, observed, now_ns).findings)
+    """Return all findings for notifications, the most severe first, and without their gates."""
+    return _arrange(view, run_checks(view, observed, NEWEST_LEVEL, now_ns).findings)
 
 
 def _arrange(view: View, findings: list[Finding]) -> list[Finding]:

@@ -11,6 +11,7 @@ from manager.state.core.tables import TABLES
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.tasks.core.index import TaskIndex
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
@@ -100,6 +101,7 @@ class Shop:
 @asynccontextmanager
 async def open_shop():
     async with small_cluster() as cluster:
+        await cluster.set_level(NEWEST_LEVEL)
         shop = Shop(cluster)
         await shop.put(worker_node(1))
         yield shop

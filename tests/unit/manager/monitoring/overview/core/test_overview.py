@@ -19,6 +19,7 @@ from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import AWAITING_PROMOTION, describe
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
 from skep.api.types.overview import Overview
 from skep.api.types.services import (
@@ -66,6 +67,7 @@ async def inspect(objects: Sequence[StoredObject], later_ns: int = 0) -> Overvie
             getattr(tx, f"{table.kind}s").create(item)
 
     async with small_cluster() as cluster:
+        await cluster.set_level(NEWEST_LEVEL)
         await cluster.store.update(create)
         voters = [Voter("m1", is_reachable=True)]
         observed = observe(cluster.store.view(), voters=voters)
@@ -134,7 +136,7 @@ async def test_crash_loop_is_reported_while_its_task_briefly_runs() -> None:
     (problem,) = (await inspect(objects)).Problems
 
     assert problem.Message == "0 of 1 tasks run: crash loop: exit (3)"
-    assert problem.Command == "docker service logs --tail 20 failed"
+    assert problem.Command == "skep service logs --tail 20 failed"
     assert await list_findings(*objects, later_ns=HOUR_NS) == []
 
 

@@ -8,6 +8,7 @@ from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.overview import build_overview
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.cluster_networks import Endpoint, PortConfig
 from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
 from skep.api.types.nodes import NodeState, NodeStatus
@@ -43,6 +44,7 @@ async def list_problems(
             tx.tasks.create(Task(id=node_id, node_id=node_id, status=status, networks=networks))
 
     async with small_cluster() as cluster:
+        await cluster.set_level(NEWEST_LEVEL)
         await cluster.store.update(create)
         observed = observe(
             cluster.store.view(),
