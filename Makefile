@@ -12,7 +12,7 @@ WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "
 RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 150 $(TEST_TIMEOUT) $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
 	--strict-skips --check-leftovers=/run --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
 NPM_RUN = npm --prefix skep/dashboard/web --no-update-notifier run
-TYPE_PACKAGING = MYPYPATH=packaging $(BIN)/mypy -p reference -p site_hooks
+TYPE_PACKAGING = MYPYPATH=packaging $(BIN)/mypy -p reference -p release -p site_hooks
 BUILD_SITE = NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 export PYTHON
 
@@ -266,8 +266,15 @@ bench-build-speed: environment ## measure builds beside Docker's and Buildah's; 
 	@packaging/other_builders.sh
 	$(BIN)/python -m bench.builds.speed $(ARGS)
 
-deb: docs ## build a Debian package into dist/; FOR=debian12, debian13 or ubuntu24.04; ARCH=arm64
-	@SKEP_SITE=build/site packaging/deb/build.sh "$(FOR)" $(ARCH)
+deb: $(if $(SITE),docs) ## build a Debian package into dist/; FOR=debian12, debian13 or ubuntu24.04; ARCH=arm64; SITE=1 adds the manual as HTML
+	@SKEP_SITE=$(if $(SITE),build/site) packaging/deb/build.sh "$(FOR)" $(ARCH)
+
+.PHONY: release
+release: ## build a signed release of the commit into dist/ (see CONTRIBUTING.md); FOR=... ARCH=... for fewer packages
+	@packaging/system_packages.sh release
+	@packaging/environment.sh dev
+	@packaging/site_tools.sh
+	@PYTHONPATH=packaging $(BIN)/python -m release $(if $(FOR),--systems $(FOR)) $(if $(ARCH),--architectures $(ARCH))
 
 helm-lint: environment ## check the chart for Kubernetes: lint, template tests, Kubernetes' schemas
 	@helm/lint.sh

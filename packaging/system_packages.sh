@@ -7,6 +7,7 @@
 #   system_packages.sh chaos     also for `make test-chaos`
 #   system_packages.sh clients   also for `make test-clients`
 #   system_packages.sh dashboard only for building and linting the dashboard
+#   system_packages.sh release   only for `make release`
 # Installs through apt as root; otherwise prints which packages to install.
 set -euo pipefail
 
@@ -31,6 +32,10 @@ has_server() { has "$1" || [ -x "/usr/sbin/$1" ]; }
 if [ "$purpose" = dashboard ]; then
     need nodejs has node
     need npm has npm
+elif [ "$purpose" = release ]; then
+    need ca-certificates test -s /etc/ssl/certs/ca-certificates.crt
+    need git has git
+    need openssh-client has ssh-keygen
 else
     need runc has runc
     need conmon has conmon
@@ -50,6 +55,11 @@ else
     need wireguard-go has_wireguard_go
     if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
     if [ "$purpose" = cluster ]; then need openssl has openssl; fi
+fi
+if [ "$purpose" = release ] || [ "$purpose" = test ]; then
+    need apt-utils has apt-ftparchive
+    need gpg has gpg
+    need gpg-agent has gpg-agent
 fi
 if [ "$purpose" = chaos ]; then
     need e2fsprogs has mkfs.ext4
@@ -145,6 +155,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     echo "Going on without them: what needs them will be skipped." >&2
     exit 0
 fi
+[ "$purpose" != release ] || exit 1
 for package in "${missing[@]}"; do
     case $package in
         haproxy) users="services with the label skep.http.port" ;;

@@ -3,6 +3,8 @@
 #   build.sh [debian12|debian13|ubuntu24.04] [amd64|arm64]   by default for the system it runs on
 #   SKEP_DIST   the folder for the package, dist/ by default
 #   SKEP_SITE   the site from `make docs`; without it, the package has the manual only as Markdown
+#   SKEP_BUILD_PYTHON   the Python of a prepared environment. Without it, .venv is set up, and
+#               a package for this system gets its libraries from there instead of PyPI
 # The package has Skep and its Python packages in an environment of their own, /usr/lib/skep.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -38,6 +40,7 @@ esac
 name=skep_$version~${target}_$architecture.deb
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+build_python=${SKEP_BUILD_PYTHON:-.venv/bin/python}
 root=$work/root
 site=$root/usr/lib/skep/lib/python$python/site-packages
 
@@ -64,16 +67,16 @@ add_skep() { # as a wheel would install it, without the wheel
 }
 
 add_packages() { # the daemon's pinned dependencies
-    if [ "$machine" = "$(uname -m)" ] &&
+    if [ -z "${SKEP_BUILD_PYTHON:-}" ] && [ "$machine" = "$(uname -m)" ] &&
         [ "$(.venv/bin/python -c 'import sys; print("%d.%d" % sys.version_info[:2])')" = "$python" ]; then
         .venv/bin/python packaging/deb/collect.py skep-engine "$site"
         return
     fi
-    .venv/bin/python packaging/deb/collect.py skep-engine >"$work/needed"
-    .venv/bin/python -m pip install -q --target "$site" --no-compile --no-deps --only-binary=:all: \
+    "$build_python" packaging/deb/collect.py skep-engine >"$work/needed"
+    "$build_python" -m pip install -q --target "$site" --no-compile --no-deps --only-binary=:all: \
         --python-version "$python" --implementation cp \
         --platform "manylinux_2_28_$machine" --platform "manylinux_2_17_$machine" \
-        --platform "manylinux2014_$machine" -r "$work/needed"
+        --platform "manylinux2014_$machine" -c constraints.txt -r "$work/needed"
     rm -rf "$site/bin" "$site/share"
 }
 
@@ -97,7 +100,7 @@ SCRIPT
 
 add_completion() { # the shell, and the script's place below /usr/share
     mkdir -p "$(dirname "$root/usr/share/$2")"
-    .venv/bin/skep completion "$1" >"$root/usr/share/$2"
+    "$build_python" -m skep completion "$1" >"$root/usr/share/$2"
 }
 
 add_files() {
@@ -128,7 +131,7 @@ write_control() {
     install -m 755 packaging/deb/{preinst,postinst,prerm,postrm} "$root/DEBIAN/"
 }
 
-packaging/environment.sh run
+[ -n "${SKEP_BUILD_PYTHON:-}" ] || packaging/environment.sh run
 revision=$(describe_revision)
 add_packages
 add_skep

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib
 import os
+import re
 import sys
 from collections.abc import Mapping, Sequence, Set
 from types import ModuleType
@@ -278,7 +279,7 @@ def list_children(group: Entry) -> dict[str, Entry]:
 
 
 def load_command(entry: Entry) -> Command:
-    """Import a command. Errors: Unsupported for a Linux-only command on other systems."""
+    """Import a command. Errors: Unsupported for a node's command where there is only a client."""
     module_name, _, attribute = entry.target.partition(":")
     if entry.needs_linux:
         module = import_node_module(module_name, "this command")
@@ -288,14 +289,39 @@ def load_command(entry: Entry) -> Command:
     return command
 
 
+def has_node_code() -> bool:
+    """Return whether this installation can run a node. The wheel skep-client cannot."""
+    node_file = os.path.join(_INSTALL_DIR, "agent", "cli", "daemon_command.py")
+    return sys.platform == "linux" and os.path.isfile(node_file)
+
+
 def import_node_module(name: str, feature: str) -> ModuleType:
-    """Import the server module that `feature` needs. Errors: Unsupported, except on Linux."""
+    """Import the server module that `feature` needs. Errors: Unsupported."""
     if sys.platform != "linux":
         raise Unsupported(
             f"{feature} needs Linux: run it on a node. The commands that use the API work here; "
             "see `skep help`"
         )
+    if not has_node_code():
+        raise Unsupported(
+            f"{feature} needs the whole of Skep, and skep-client has only the client: "
+            "run it on a node, or install the wheel skep-engine instead"
+        )
+    _reject_mixed_wheels()
     # Put Skep first on sys.path: the user's project could shadow `agent`, `engine` or `manager`.
     if sys.path[0] != _INSTALL_DIR:
         sys.path.insert(0, _INSTALL_DIR)
     return importlib.import_module(name)
+
+
+def _reject_mixed_wheels() -> None:
+    """Refuse to run a node from two versions. Both wheels own skep/, and pip lets them mix."""
+    pattern = re.compile(r"skep_(client|engine)-(.+)\.dist-info")
+    matches = filter(None, map(pattern.fullmatch, os.listdir(_INSTALL_DIR)))
+    versions = {match[1]: match[2] for match in matches}
+    if len(set(versions.values())) > 1:
+        raise Unsupported(
+            f"skep-client {versions['client']} and skep-engine {versions['engine']} "
+            "have overwritten each other's files: uninstall both, then install skep-engine, "
+            "which includes the client"
+        )

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 _GIT_DIR = Path(__file__).parents[2] / ".git"
-_REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution packages
+_REVISION_FILE = Path(__file__).with_name("revision")  # written into wheels and packages
 
 # The name `skep` on PyPI belongs to an unrelated project.
 DISTRIBUTION = "skep-engine"
@@ -29,6 +29,27 @@ def revision(git_dir: Path = _GIT_DIR) -> str:
     if _read_or_empty(git_dir / "HEAD"):
         return read_head(git_dir)[:7]
     return _read_or_empty(_REVISION_FILE) or _read_installed_commit()[:7]
+
+
+def describe_checkout(root: Path) -> str:
+    """Return the revision to record in a wheel that is built from `root`, "" if it is no clone."""
+    import hashlib  # noqa: PLC0415 - only a build needs it
+    import subprocess  # noqa: PLC0415 - as above
+
+    def run_git(*arguments: str) -> bytes:
+        command = ["git", *arguments, "--", "agent", "engine", "manager", "protos", "skep"]
+        return subprocess.run(command, cwd=root, capture_output=True, check=True).stdout
+
+    commit = read_head(find_git_dir(root / ".git"))[:7]
+    if not commit:
+        return ""
+    try:
+        changes = run_git("diff", "--binary", "--no-ext-diff", "HEAD")
+        for name in run_git("ls-files", "-z", "--others", "--exclude-standard").split(b"\0")[:-1]:
+            changes += name + (root / name.decode()).read_bytes()
+    except (OSError, ValueError, subprocess.CalledProcessError):
+        return ""  # the commit alone could be wrong
+    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:7]}" if changes else commit
 
 
 def find_git_dir(dot_git: Path) -> Path:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterator
 from functools import cache
@@ -13,6 +14,8 @@ from skep.client.bundle.core.messages import WordPair, list_word_pairs, split_ph
 
 _INSTALL_DIR: Final = Path(__file__).parents[3]
 _PACKAGES: Final = ("agent", "engine", "manager", "skep")
+# The client's wheel lacks the node's source, and has this list instead.
+NODE_WORDS_FILE: Final = Path(__file__).with_name("node_words.json")
 # Frequent errors of runc, the resolver, TLS, gRPC and Python.
 _FOREIGN_PHRASES: Final = (
     "open UDP port {}",  # Skep's own, but put together from two literals
@@ -39,7 +42,14 @@ _FOREIGN_PHRASES: Final = (
 @cache
 def read_word_pairs() -> frozenset[WordPair]:
     """Return the pairs of words in this installation's messages, and in Linux's errors."""
+    if NODE_WORDS_FILE.exists():
+        return frozenset(map(tuple, json.loads(NODE_WORDS_FILE.read_bytes())))
     return frozenset(_iter_word_pairs())
+
+
+def format_word_pairs() -> str:
+    """Return the content of NODE_WORDS_FILE."""
+    return json.dumps(sorted(read_word_pairs()), separators=(",", ":"))
 
 
 def _iter_word_pairs() -> Iterator[WordPair]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -18,7 +17,7 @@ from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.types.gateway import GatewayStatus
 from skep.api.types.overview import Finding, FindingLevel, Overview
 from skep.client.command import Command, UsageError
-from skep.client.command_table import import_node_module
+from skep.client.command_table import has_node_code, import_node_module
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
 from skep.client.connection.node import fetch_node_problems, is_change_disabled
 from skep.client.core.diagnosis import (
@@ -156,7 +155,7 @@ def _diagnose_cluster(api: ApiClient) -> list[str]:
 
 def _diagnose_data_root(api: ApiClient, data_root: str) -> list[str]:
     # A Unix socket may be forwarded from another machine, so check that the directory is local.
-    if api.endpoint.scheme != "unix" or sys.platform != "linux" or not os.path.isdir(data_root):
+    if api.endpoint.scheme != "unix" or not has_node_code() or not os.path.isdir(data_root):
         print_warning("the disk and the certificate are checked only by `skep doctor` on the node")
         return []
     checks = import_node_module("agent.cli.data_root_checks", "checking the disk")
