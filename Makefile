@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-changed test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-debian13 test-vm lint type format protos sim sim-raft bench bench-peers bench-swarm bench-footprint bench-overhead bench-restart bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-preview bench-gateway bench-operations bench-data bench-failover bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
+.PHONY: help up cluster down upgrade test test-all test-release test-status test-durations test-changed test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-debian13 test-vm lint type format protos sim sim-raft bench bench-peers bench-swarm bench-footprint bench-overhead bench-restart bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-preview bench-gateway bench-operations bench-data bench-failover bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -54,9 +54,18 @@ test-environment:
 test: test-environment ## run the unit tests and each feature's main tests; TESTS=... for others
 	@$(RUN_TESTS) $(if $(filter-out tests,$(TESTS)),,--main-tests) $(TESTS)
 
-test-all: TEST_TIMEOUT = 6h
-test-all: test-environment ## run all tests, also upgrades, packages and the releases' manuals
-	@$(RUN_TESTS) $(TESTS)
+test-all test-release: TEST_TIMEOUT = 6h
+test-all: test-environment ## run or resume all tests but those of test-release; SHARD=1/4 for a quarter
+	@$(RUN_TESTS) --suite=all --shard=$(or $(SHARD),1/1) $(TESTS)
+
+test-release: test-environment ## run or resume the tests of packages, booted systems and old manuals; SHARD=1/4
+	@$(RUN_TESTS) --suite=release --shard=$(or $(SHARD),1/1) $(TESTS)
+
+test-status: environment ## say whether test-all has passed on this commit; RELEASE=1 requires test-release too
+	@$(BIN)/python -m tests.suite.full_run status $(if $(RELEASE),--release)
+
+test-durations: environment ## write the recorded times, which balance the shards, to tests/durations.txt
+	@$(BIN)/python -m tests.suite.full_run durations
 
 test-changed: test-environment ## run the tests of the changed folders and of their importers; BASE=COMMIT
 	@$(BIN)/python -m tests.suite.changed $(BASE) >build/changed-tests

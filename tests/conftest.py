@@ -17,7 +17,7 @@ from tests.support.source_packages import import_source
 pytest_plugins = [
     f"tests.suite.{name}"
     for name in ("namespaces", "workers", "tiers", "order", "skips", "leftovers", "durations")
-]
+] + ["tests.suite.full_run.plugin"]
 
 # Without this, a failed `assert` in a harness shows no values, and CI's summary no cause.
 pytest.register_assert_rewrite(

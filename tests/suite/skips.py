@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -41,6 +42,19 @@ def is_allowed(reason: str, left_out: list[str]) -> bool:
     return any(re.fullmatch(pattern, reason, re.DOTALL) for pattern in (*_ALLOWED, *for_programs))
 
 
+def find_refused_reason(report: pytest.TestReport | pytest.CollectReport) -> str:
+    """Return the reason of a skip that nothing allows; "" for any other report."""
+    if not report.skipped or hasattr(report, "wasxfail"):
+        return ""
+    reason = report.longrepr[2].removeprefix("Skipped: ")
+    return "" if is_allowed(reason, _read_left_out()) else reason or "no reason"
+
+
+@cache
+def _read_left_out() -> list[str]:
+    return LEFT_OUT_FILE.read_text().split() if LEFT_OUT_FILE.exists() else []
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--strict-skips", action="store_true", help="fail for a skip that no list allows"
@@ -54,14 +68,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 class _SkipCheck:
     def __init__(self) -> None:
-        self._left_out = LEFT_OUT_FILE.read_text().split() if LEFT_OUT_FILE.exists() else []
+        self._left_out = _read_left_out()
         self._refused: Counter[str] = Counter()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport | pytest.CollectReport) -> None:
-        if report.skipped and not hasattr(report, "wasxfail"):
-            reason = report.longrepr[2].removeprefix("Skipped: ")
-            if not is_allowed(reason, self._left_out):
-                self._refused[f"{report.nodeid.partition('::')[0]}: {reason}"] += 1
+        if reason := find_refused_reason(report):
+            self._refused[f"{report.nodeid.partition('::')[0]}: {reason}"] += 1
 
     pytest_collectreport = pytest_runtest_logreport
 

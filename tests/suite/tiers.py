@@ -47,7 +47,7 @@ class _MainTests:
     def _is_selected(self, item: pytest.Item) -> bool:
         if is_in_slow_folder(item.path):
             return bool(self._entries & list_entries(item.nodeid))
-        return item.get_closest_marker("slow") is None
+        return not (item.get_closest_marker("slow") or item.get_closest_marker("release"))
 
 
 def _find_later_cases(items: list[pytest.Item]) -> set[pytest.Item]:
