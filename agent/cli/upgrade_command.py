@@ -49,10 +49,10 @@ from skep.api.compatibility import (
 )
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
-from skep.api.types.services import Service
 from skep.api.versions import SKEP_COMPONENT
 from skep.client.command import Command
 from skep.client.connection.api_client import connect_socket
+from skep.client.connection.stored_objects import fetch_stored_objects
 from skep.process.sqlite import open_database, read_version
 from skep.process.version import installed_version
 
@@ -173,7 +173,7 @@ def _run_checks(
             running=get_newest_level(running_version) if running_version else None,
             target=get_newest_level(MIN_RELEASE_BY_SCHEMA.get(release.schema, release.version)),
             is_in_swarm=is_member if info else (root / "swarm/node.json").exists(),
-            services=_fetch_services(socket) if is_manager else None,
+            stored=fetch_stored_objects(connect_socket(socket)) if is_manager else None,
         )
     )
 
@@ -210,14 +210,6 @@ def _check_swarm(
         yield UpgradeFinding(
             "A worker can be upgraded at any time; run this on a manager to check the cluster."
         )
-
-
-def _fetch_services(socket: Path) -> list[Service] | None:
-    """Return the services; None without a quorum, which is reported as a separate finding."""
-    try:
-        return connect_socket(socket).get("/services", list[Service])
-    except SkepError:
-        return None
 
 
 def _fetch_json(socket: Path, path: str) -> dict[str, Any]:

@@ -49,8 +49,8 @@ def _iter_introduction(level: CompatibilityLevel) -> Iterator[str]:
     else:
         yield f"## Corrections since {level.previous}\n"
         yield (
-            "These apply at every level. `skep upgrade --check` names them on a node that runs "
-            f"{level.previous} or earlier.\n"
+            "These apply at every level. `skep upgrade --check` names those that affect the "
+            "cluster's services.\n"
         )
 
 

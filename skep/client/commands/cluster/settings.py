@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
+from skep.api.behavior_changes.report import describe_change
 from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import NEWEST_LEVEL, Compatibility, CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
@@ -19,6 +20,7 @@ from skep.client.connection.node import (
     fetch_compatibility_level,
     require_level_support,
 )
+from skep.client.connection.stored_objects import fetch_stored_objects
 from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
 from skep.client.output.terminal import colored, print_lines, print_warning
 
@@ -112,14 +114,22 @@ def _update_ticks(args: argparse.Namespace) -> None:
 
 
 def _show_level(args: argparse.Namespace) -> None:
-    level = fetch_compatibility_level(connect(args))
-    lines = [f"The compatibility level is {level}."]
+    api = connect(args)
+    level = fetch_compatibility_level(api)
+    lines = [level.value] if args.quiet else _describe_level(api, level)
+    print_object(args, Compatibility(level), lines)
+
+
+def _describe_level(api: ApiClient, level: CompatibilityLevel) -> Iterator[str]:
+    yield f"The compatibility level is {level}."
     if disabled_changes := [change for change in CHANGES if change.is_disabled_at(level)]:
-        lines.append(f"After `skep compatibility set {NEWEST_LEVEL}`:")
-        lines += (f"- {change.describe()}" for change in disabled_changes)
+        stored = fetch_stored_objects(api)
+        yield f"After `skep compatibility set {NEWEST_LEVEL}`:"
+        yield from (describe_change(change, stored) for change in disabled_changes)
         if any(change.per_stack for change in disabled_changes):
-            lines.append("Existing stacks keep their defaults until a deploy with `--defaults`.")
-    print_object(args, Compatibility(level), [level.value] if args.quiet else lines)
+            yield "Existing stacks keep their defaults until a deploy with `--defaults`."
+        if stored is None:
+            yield "In a swarm, a manager also names the affected services to an administrator."
 
 
 def _add_set_level_arguments(parser: argparse.ArgumentParser) -> None:

@@ -6,8 +6,9 @@ import msgspec
 import pytest
 
 from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
-from skep.api.behavior_changes import v0_3, v0_4, v0_5
-from skep.api.behavior_changes.table import CHANGES
+from skep.api.behavior_changes import v0_3, v0_4
+from skep.api.behavior_changes.report import SEE_NOTES
+from skep.api.behavior_changes.stored import StoredObjects
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.services import Service
 from skep.client.machines.upgrade.core.survey import merge_reports
@@ -22,10 +23,14 @@ def service(name: str, container: object = None, **fields: object) -> Service:
     return msgspec.convert({"ID": name, "Spec": spec}, Service)
 
 
-def report(**fields: object) -> str:
-    return "\n".join(
-        finding.text for finding in check_behavior_changes(CompatibilityInfo(**fields))
-    )
+CANARY = service("web", Labels={"skep.rollout.strategy": "canary"})
+JOB = service("backup", Labels={"skep.schedule": "0 3 * * *"})
+
+
+def report(services: list[Service] | None = None, **fields: object) -> str:
+    stored = None if services is None else StoredObjects(services=[x.Spec for x in services])
+    findings = check_behavior_changes(CompatibilityInfo(stored=stored, **fields))
+    return "\n".join(finding.text for finding in findings)
 
 
 @pytest.mark.parametrize(
@@ -50,55 +55,74 @@ def test_affected_services_are_named(change, affected: Service) -> None:
     assert "unaffected-service" not in text
 
 
-def test_every_change_is_named_as_waiting_or_as_applied() -> None:
-    waiting, _, applied = report(level=OLD, services=[]).partition("apply with the upgrade")
+def test_change_is_named_as_waiting_or_as_applied() -> None:
+    waiting, _, applied = report(level=OLD, services=[CANARY]).partition("apply with the upgrade")
 
-    for change in CHANGES:
-        line = f"- {change.subject}. Old: {change.before}. New: {change.after}."
-        assert line in (waiting if change.is_gated else applied)
+    assert f"- {v0_3.ROLLOUT_STATES.describe()} Affected: web." in waiting
+    assert f"- {v0_3.ROLLOUT_ENDPOINTS.describe()} Affected: web." in applied
+
+
+def test_cluster_without_objects_gets_no_list_of_changes() -> None:
+    lines = report(level=OLD, services=[]).splitlines()
+
+    assert [line for line in lines if line.startswith("- ") or line.endswith(":")] == []
+    assert lines[-1] == SEE_NOTES
+
+
+def test_long_list_of_services_is_counted() -> None:
+    jobs = [service(f"job{n:02}", Labels=JOB.Spec.Labels) for n in range(13)]
+
+    assert ", job09 and 3 more.\n" in report(level=OLD, services=jobs)
 
 
 def test_release_without_levels_keeps_nothing() -> None:
-    text = report(level=OLD, target=CompatibilityLevel.V0_3, services=[])
+    text = report(level=OLD, target=CompatibilityLevel.V0_3, services=[CANARY])
 
     assert "skep compatibility set" not in text
     assert v0_3.ROLLOUT_STATES.after in text
 
 
-def test_node_outside_a_swarm_gets_only_its_own_changes() -> None:
-    text = report(level=OLD, is_in_swarm=False)
+def test_node_that_cannot_list_the_services_says_so() -> None:
+    assert report(level=OLD).startswith("Run this on a manager with a quorum")
 
-    assert v0_3.PRUNE_EXCLUSIONS.after in text
-    assert v0_3.ROLLOUT_STATES.after not in text
+
+def test_node_outside_a_swarm_is_referred_to_the_notes() -> None:
+    assert report(level=OLD, is_in_swarm=False) == SEE_NOTES
 
 
 def test_newest_level_has_no_changes_to_name() -> None:
-    assert report(level=NEWEST_LEVEL, services=[]) == ""
+    assert report(level=NEWEST_LEVEL, services=[CANARY, JOB]) == ""
 
 
-def test_upgrade_from_the_third_release_names_each_correction() -> None:
-    job = service("backup", Labels={"skep.schedule": "0 3 * * *"})
+@pytest.mark.parametrize(("running", "is_named"), [("0.2.0", True), ("0.3.0", False)])
+def test_upgrade_names_only_the_corrections_after_the_running_release(running, is_named) -> None:
+    text = report(level=OLD, running=CompatibilityLevel(running), services=[CANARY])
 
-    text = report(level=NEWEST_LEVEL, running=CompatibilityLevel.V0_3, services=[job])
+    assert (v0_3.ROLLOUT_ENDPOINTS.describe() in text) is is_named
 
-    corrections = [c for c in CHANGES if not c.is_gated and c.level is not CompatibilityLevel.V0_3]
-    assert [change for change in corrections if change.after not in text] == []
-    assert v0_3.SERVER_VERSION.after not in text
+
+def test_scheduled_job_is_named() -> None:
+    text = report(level=CompatibilityLevel.V0_3, services=[JOB])
+
     assert f"{v0_4.FORCED_RUNS.after}. Affected: backup.\n" in text
 
 
-def test_upgrade_from_the_fourth_release_names_only_later_corrections() -> None:
-    text = report(level=CompatibilityLevel.V0_3, running=CompatibilityLevel.V0_4, services=[])
-
-    assert v0_5.DEFAULTS_OF_NEW_STACKS.describe() in text.partition("corrections since 0.4.0")[2]
-    assert v0_4.FORCED_RUNS.subject not in text
-
-
 def test_downgrade_names_no_level_that_its_release_lacks() -> None:
-    text = report(level=OLD, running=NEWEST_LEVEL, target=CompatibilityLevel.V0_4)
+    text = report(
+        level=OLD, running=NEWEST_LEVEL, target=CompatibilityLevel.V0_4, services=[CANARY]
+    )
 
     assert "`skep compatibility set 0.4.0`" in text
     assert "apply with the upgrade" not in text
+
+
+def test_plan_of_a_cluster_upgrade_names_the_affected_services_once() -> None:
+    manager, worker = report(level=OLD, services=[CANARY]), report(level=OLD)
+
+    plan = list(merge_reports({"a": manager, "b": manager, "c": worker}))
+
+    assert plan.count(f"- {v0_3.ROLLOUT_ENDPOINTS.describe()} Affected: web. [a, b]") == 1
+    assert (plan.count(SEE_NOTES), plan[-1]) == (1, SEE_NOTES)
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from skep.api.behavior_changes.report import AFFECTED, SEE_NOTES
 from skep.api.types.nodes import Node
 from skep.client.machines.core.destination import Destination, parse_destination
 from skep.client.machines.core.package import SYSTEMS, Build, Platform, parse_version
@@ -34,6 +35,7 @@ _ROUTINE_LINES: Final = (
     "This manager will be locked",
     "The cluster's state stays at schema",
     "Run this on a manager",
+    SEE_NOTES,
     "Restart the daemon to run",
     "Fix this before you restart",
 )
@@ -147,17 +149,17 @@ def merge_reports(reports: Mapping[str, str]) -> Iterator[str]:
             names_by_line.setdefault(line, []).append(name)
     for line, names in names_by_line.items():
         yield line if len(names) == len(reports) else f"{line} [{', '.join(names)}]"
-    if any("\n- " in report for report in reports.values()):
-        yield "docs/reference/upgrade-notes.md lists all changes of behaviour, and when they apply."
+    if any("\n- " in report or SEE_NOTES in report for report in reports.values()):
+        yield SEE_NOTES
 
 
 def _list_noteworthy_lines(lines: Iterable[str]) -> Iterator[str]:
-    """Yield the lines, but of the long lists of changes only the items that affect a service."""
+    """Yield the lines that are not routine. Checks up to 0.5.0 also list harmless changes."""
     heading = ""
     for line in lines:
         if line.endswith(":"):
             heading = line
         elif line.startswith("- "):
-            yield from (heading, line) if " Affected: " in line else ()
+            yield from (heading, line) if AFFECTED in line else ()
         elif line.strip() and not any(part in line for part in _ROUTINE_LINES):
             yield line

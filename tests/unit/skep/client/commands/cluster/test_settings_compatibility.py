@@ -9,6 +9,7 @@ import pytest
 
 from agent.startup import origin
 from engine.settings import Settings
+from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
 from skep.client import local_node
 from skep.client.commands.rollouts import watch as rollout_watch
 from tests.unit.skep.client.commands.rollouts.test_watch import NO_ROLLOUT, rollout
@@ -99,3 +100,16 @@ def test_defaults_that_the_server_does_not_know_are_not_sent(tmp_path: Path, cap
 
     assert run_scripted(responses, *command) == 1
     assert "--defaults 0.5.0 needs Skep 0.5.0" in capsys.readouterr().err
+
+
+def test_level_names_the_services_that_a_higher_one_affects(capsys) -> None:
+    canary = {"Spec": {"Name": "web", "Labels": {"skep.rollout.strategy": "canary"}}}
+    responses = [(200, [canary]), (200, []), (200, {})]
+
+    assert run_scripted(responses, "compatibility", "show", level=OLD) == 0
+    assert f"{ROLLOUT_STATES.after}. Affected: web.\n" in capsys.readouterr().out
+
+
+def test_level_is_shown_to_a_user_who_may_not_list_the_services(capsys) -> None:
+    assert run_scripted([(403, {"message": "no"})], "compatibility", "show", level=OLD) == 0
+    assert capsys.readouterr().out.endswith("services to an administrator.\n")
