@@ -10,7 +10,7 @@ from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
 from tests.support.waiting import wait_until
 
-pytestmark = [needs_hosts, pytest.mark.timeout(1800)]
+pytestmark = [needs_hosts, pytest.mark.release, pytest.mark.timeout(1800)]
 
 _DOMAIN = "shop.example.com"
 

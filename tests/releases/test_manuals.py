@@ -41,6 +41,7 @@ def test_every_block_is_run_or_has_a_reason(version: str) -> None:
 
 
 @needs_hosts
+@pytest.mark.release
 @pytest.mark.timeout(600)  # a whole manual
 @pytest.mark.parametrize("name", CHAPTERS)
 def test_examples_give_the_results_of_their_release(name: str, tmp_path: Path) -> None:

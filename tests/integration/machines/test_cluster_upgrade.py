@@ -16,7 +16,7 @@ from tests.integration.node.images import busybox_archive
 from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1800)]
 
 # The callers use an alias, which only the managers and the old daemon's memory know.
 STACK = """

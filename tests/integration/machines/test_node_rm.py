@@ -12,7 +12,7 @@ from tests.integration.node.images import busybox_archive
 from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(3600)]
 
 # apt and systemd keep their own indexes, logs and backups.
 _DESCRIBE = r"""

@@ -28,7 +28,7 @@ from tests.integration.machines.systems import download_wheels
 from tests.integration.node.debian import REPOSITORY
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 
 OWN_CONFIG = '{"labels": ["password=hunter2"]}'
 _FIND_PACKAGE = """

@@ -11,7 +11,7 @@ from tests.integration.node.debian import package_for
 from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(2400)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(2400)]
 
 _INSTALL = "apt-get update -qq; apt-get install -y -qq --no-install-recommends"
 _NFTABLES = """flush ruleset

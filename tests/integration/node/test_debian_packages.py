@@ -20,7 +20,7 @@ from tests.suite.namespaces import machine_network
 from tests.support.source_packages import check_installed_dashboard
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 
 INSTALL = ("apt-get", "install", "-y", "--no-install-recommends", "/root/skep.deb")
 
