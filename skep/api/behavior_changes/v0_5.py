@@ -6,7 +6,23 @@ from functools import partial
 from typing import Final
 
 from skep.api.behavior_changes.change import BehaviorChange
-from skep.api.behavior_changes.stored import no_object
+from skep.api.behavior_changes.predicates import has_rollouts, has_schedule
+from skep.api.behavior_changes.stored import no_object, services
+from skep.api.behavior_changes.v0_5_predicates import (
+    drains_without_overlay,
+    has_checked_data,
+    has_checked_ports,
+    has_env_secret,
+    has_hosts_or_devices,
+    is_built_with_data,
+    is_stack_database,
+    iter_builds_beside_secrets,
+    iter_builds_with_siblings,
+    may_be_exclusive_job,
+    may_get_stand_ins,
+    may_outlast_clients,
+    strips_prefix,
+)
 from skep.api.compatibility import CompatibilityLevel
 
 _gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_5)
@@ -19,12 +35,14 @@ ADDRESSES_WITHOUT_NETWORK: Final = _gated(
     "is ignored, with a warning",
     "is refused, as with Docker",
     needs_swarm=False,
+    affects=no_object,
 )
 EXPOSED_PORTS_OF_JOINED_NETWORK: Final = _gated(
     "`--expose` with the network `container:NAME`",
     "is accepted",
     "is refused, as with Docker",
     needs_swarm=False,
+    affects=no_object,
 )
 BLOCKING_HAZARDS: Final = _stack_default(
     "a deploy or rollback with a blocking hazard, such as a renamed volume",
@@ -65,113 +83,134 @@ STAND_INS: Final = _gated(
     "a stateless task on a node that neither the leader nor its peers reach",
     "is replaced once the node is down, after 12.5 s",
     "gets a stand-in on another node after about 3 s, which is removed if the node returns in time",
+    affects=services(may_get_stand_ins),
 )
 CLIENTS_LEAVE_FIRST: Final = _gated(
     "a task that cannot leave a draining node, such as a database",
     "stops at once",
     "stops after the other tasks of its networks have moved, and their jobs have ended",
+    affects=services(may_outlast_clients),
 )
 GROUPED_FINDINGS: Final = _gated(
     "the text of `skep status`",
     "has an entry for each finding",
     "counts the checks, marks findings as `unknown`, and lists the effects of a node's fault under "
     "that fault",
+    affects=no_object,
 )
 DEFAULTS_OF_NEW_STACKS: Final = _corrected(
     "a new stack below the level 0.4.0, without `--defaults`",
     "gets the defaults 0.4.0 once all managers are upgraded",
     "gets the defaults 0.3.0",
+    affects=no_object,
 )
 LINKS_TO_JOINED_NETWORKS: Final = _corrected(
     "`--link` to a container that shares another's network",
     "fails at the start",
     "links to that other container, as with Docker",
     needs_swarm=False,
+    affects=no_object,
 )
 REPEATED_ARGUMENTS: Final = _corrected(
     "a repeated query argument: `node` of a build, `network` of `/traefik`, or `rollback` or "
     "`restoreSecrets` of a service",
     "counts with its last value in some steps",
     "counts with its first value, as every other does",
+    affects=no_object,
 )
 HOST_PORT_DRAINS: Final = _corrected(
     "a stopping task with a host port or `skep.stop-delay`, and without an overlay network",
     "gets its stop signal at once",
     "gets it after its stop delay, and once its pending connections are accepted",
+    affects=services(drains_without_overlay),
 )
 EXCLUSIVE_JOBS: Final = _corrected(
     "a migration, a scheduled job or a run of `skep run JOB` whose node is down",
     "starts again elsewhere, although it may still run",
     "waits for the node's return or removal, and fails its deploy or command if the node does not "
     "answer",
+    affects=services(may_be_exclusive_job),
 )
 NEW_SCHEDULES: Final = _corrected(
     "a job that gets a new schedule",
     "runs at once if that schedule has a time since the job's last run",
     "waits for the schedule's next time",
+    affects=services(has_schedule),
 )
 PLANNED_RESTARTS: Final = _corrected(
     "a node whose daemon was stopped, while its containers keep running",
     "is `Down` after 15 s",
     "is `Down` after five minutes, or once it stops answering",
+    affects=no_object,
 )
 ANNOUNCED_SHUTDOWNS: Final = _corrected(
     "a node whose daemon stops its containers, as at a shutdown",
     "gets traffic until other nodes miss it, and is at first a warning of `skep status`",
     "gets no traffic, and is an error at once",
+    affects=no_object,
 )
 EQUAL_REVISIONS: Final = _corrected(
     "a stack's rollback, if the previous revision equals the current one",
     "changes nothing, and exits with 0",
     "returns to the last revision that differs, or fails if there is none",
+    affects=no_object,
 )
 TASKS_STOPPED_WITH_NODE: Final = _corrected(
     "a server's task that exits with 0 because its node shuts down",
     "has the message `finished`",
     "has the message `finished: stopped with its node`, and `skep status` names the restart",
+    affects=no_object,
 )
 UNKNOWN_STATUS: Final = _corrected(
     "`skep status`, while a node has no recent report, a check cannot run, or a new leader has not "
     "judged the requests yet",
     "exits with 0, at most with a warning",
     "waits up to five seconds for the evidence, and then names the gap and exits with 1",
+    affects=no_object,
 )
 SERVICES_WITHOUT_TASKS: Final = _corrected(
     "a service that has lost its last running task, while the replacement starts",
     "is a change in progress for `skep status`, and a warning after 12 seconds",
     "is an error; after 8 seconds if the task was stopped on purpose",
+    affects=no_object,
 )
 HANGING_REQUESTS: Final = _corrected(
     "a service whose clients nearly all give up without a response",
     "has the warning `slow-responses` in `skep status`",
     "has that finding as an error",
+    affects=no_object,
 )
 BROKEN_DISKS: Final = _corrected(
     "a node whose disk fails or hangs",
     "may stay `Ready` and the leader, and pass `skep status`",
     "is `Disconnected`, hands over leadership, and is an error of `skep status`",
+    affects=no_object,
 )
 FULL_DISK_UPDATES: Final = _corrected(
     "a node that is `Disconnected` for a full disk",
     "has the message of a restart, and holds up updates of its stateful tasks' clients",
     "has a message about its disk, and lets these updates proceed",
+    affects=no_object,
 )
 MISSING_MANAGERS: Final = _corrected(
     "a node with the role of a manager, whose manager has stopped or was removed",
     "may pass `skep status`",
     "is an error of `skep status`",
+    affects=no_object,
 )
 PROBES_NOT_RUN: Final = _corrected(
     "a health check that the node cannot run, as with a full `/run`",
     "counts as failed",
     "leaves the container's health as it was",
     needs_swarm=False,
+    affects=no_object,
 )
 WRONG_LEADER_CLOCKS: Final = _corrected(
     "a leader whose clock has jumped by over five minutes, or is that far from most nodes'",
     "uses its time at once, with a warning in `skep status`",
     "admits no node and signs no identity token until the time is settled; `skep status` has an "
     "error",
+    affects=no_object,
 )
 SOCKET_STACKS: Final = _stack_default(
     "a stack with a replicated service that mounts Docker's socket",
@@ -182,43 +221,51 @@ PLAN_NOTES: Final = _corrected(
     "a guess or a difference from Compose, in a stack with the defaults 0.4.0 or later",
     "is not shown",
     "is a note on the standard error, until a deploy has shown it",
+    affects=no_object,
 )
 RECONNECTED_WAIT: Final = _corrected(
     "a command that waits, once a lost daemon answers again",
     'leaves "trying again" as its last line',
     "says so on the standard error",
+    affects=no_object,
 )
 COMPOSE_VALUES: Final = _corrected(
     "`platform: arm64`, a build's context at `github.com/`, several addresses for one of "
     "`extra_hosts`, or an override of one of `devices`",
     "is misread",
     "is read as Compose does",
+    affects=services(has_hosts_or_devices),
 )
 UNDECIDED_CHECKS: Final = _corrected(
     "a canary's check whose results are clearly bad, but too few to fail it",
     "is `passing` or `pending`, and lets the step end",
     "is `undecided`, and holds the step",
+    affects=services(has_rollouts),
 )
 PREFIX_REDIRECTS: Final = _gated(
     "`GET /app`, if `skep.http.strip-prefix` removes `/app`",
     "reaches a task as `/`",
     "is redirected to `/app/`",
+    affects=services(strips_prefix),
 )
 SCHEDULED_ATTEMPTS: Final = _gated(
     "a failed run of a job that gets its schedule without a restart policy (in a stack, with the "
     "defaults 0.5.0)",
     "is repeated without a limit",
     "is not repeated",
+    affects=no_object,
 )
 FIRST_PROBES: Final = _corrected(
     "the first health check of a stack's task with new data, without `start_period`",
     "runs after at most five seconds",
     "runs after `interval`, as under Compose",
+    affects=services(has_checked_data),
 )
 NEW_DATABASES: Final = _corrected(
     "a stack's database that is initializing a new volume",
     "may count as ready, and a rollback removes it at once",
     "is ready once it listens; a rollback waits up to two minutes, and names an interruption",
+    affects=services(is_stack_database),
 )
 FULL_FIRST_START_WAITS: Final = _stack_default(
     "the waits for a task with new data, in a deploy with a short `--deadline`",
@@ -249,36 +296,43 @@ KEPT_PHASE_SECRETS: Final = _corrected(
     "a failed deploy with `--keep-secrets`, and a secret that several phases use",
     "gives the services of the later phases the old value",
     "keeps the new value in all services that it has updated",
+    affects=no_object,
 )
 STALE_VARIABLES: Final = _corrected(
     "an edited `.env` secret with a replaced credential, such as `GITHUB_PAT`",
     "is deployed, unless the variable's name has a known ending",
     "needs `--restore-secrets`",
+    affects=services(has_env_secret),
 )
 MASKED_FILES: Final = _corrected(
     "a secret's file, or a part of a secret, in the output of a health check or a hook",
     "is stored and shown",
     "becomes `[secret]`",
+    affects=no_object,
 )
 PROJECT_NAMES: Final = _gated(
     "`skep exec web` or `skep run web` in a project's folder, if nothing else is named `web`",
     "fails, unless `--stack` names the stack",
     "means the project's service",
+    affects=no_object,
 )
 PROJECT_HINTS: Final = _gated(
     "a message of `skep secret` or `skep config` in a project's folder",
     "is the same as elsewhere",
     "suggests `skep promote`, or the name with the stack's prefix",
+    affects=no_object,
 )
 UNHEALTHY_EXITS: Final = _corrected(
     "the error of an unhealthy task that exits with 0 when it is stopped",
     "is `task: non-zero exit (0): unhealthy container`",
     "is `task: unhealthy container`",
+    affects=no_object,
 )
 READY_WITHOUT_TASKS: Final = _corrected(
     "a ready service that loses all its tasks during a deploy",
     "is shown as `ready`",
     "has the message `no task is running`; its `State` stays",
+    affects=no_object,
 )
 HURRIED_ROLLBACKS: Final = _stack_default(
     "`skep stack rollback --now` during a rollback that a user has started",
@@ -289,16 +343,19 @@ GUESSES_ABOUT_BUILDS: Final = _corrected(
     "a built worker beside its web server, or a database built `FROM` a known image",
     "counts as an unknown program",
     "is recognized by its digest or its base; the next deploy labels such a database",
+    affects=services(is_built_with_data),
 )
 DEPENDENT_BUILDS: Final = _corrected(
     "a build that uses the image of another service's build",
     "takes any older image of that name",
     "waits for that build, and takes its digest; a cycle is refused",
+    affects=iter_builds_with_siblings,
 )
 OVERRIDDEN_SECRET_FILES: Final = _corrected(
     "the file of an overridden or inactive secret, in a build context",
     "is sent",
     "is left out",
+    affects=iter_builds_beside_secrets,
 )
 PRIVATE_BUILD_FILES: Final = _stack_default(
     "`.env`, an env file, or a file in a secret's `command`, in a build context",
@@ -309,6 +366,7 @@ UNNAMED_HAZARDS: Final = _corrected(
     "a renamed database, a lost port or host, an older checkout, or a node that is down",
     "is missing from a plan's hazards",
     "is a hazard",
+    affects=no_object,
 )
 READINESS_REQUESTS: Final = _stack_default(
     "a new task that fails `GET /`, or keeps a port closed, unlike the old tasks",
@@ -319,29 +377,35 @@ UNREACHABLE_TASKS: Final = _corrected(
     "a new task that listens only on a wrong address or port, unlike the old tasks",
     "counts as running after at most 30 s",
     "fails a deploy, a rollout, a start-first update, or the update of a routed service",
+    affects=services(has_checked_ports),
 )
 UNREACHABLE_NEW_SERVICES: Final = _corrected(
     "a stack's new service that opens its published or routed ports only on loopback",
     "is deployed",
     "fails the deploy",
+    affects=no_object,
 )
 CLOSED_PORTS: Final = _corrected(
     "a new task that has not yet opened any of the old tasks' ports",
     "counts as running after at most 30 s",
     "is awaited for 90 s in a stack, and for 30 s with a route, a rollout or start-first",
+    affects=no_object,
 )
 UNREACHABLE_SERVICES: Final = _corrected(
     "`skep status` with a task that does not answer on its published or routed ports",
     "finds nothing",
     "reports `not-answering`",
+    affects=no_object,
 )
 CHANGED_TARGET_PORTS: Final = _corrected(
     "a changed target of a published port, or a changed `skep.http.port`",
     "applies at once, also to tasks that do not listen there",
     "applies once half of the tasks listen there",
+    affects=no_object,
 )
 CRASHES_DURING_DEPLOYS: Final = _corrected(
     "a new task that crashes after its monitor period, while the deploy still runs",
     "may leave its service `ready`",
     "holds the deploy until a replacement has run for longer",
+    affects=no_object,
 )
