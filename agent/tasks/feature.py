@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Callable
 from functools import cache, partial
 from typing import Final
 
@@ -35,6 +36,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import SwitchOverRequest
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
 from skep.api.labels.replication import has_role_probe
 from skep.api.types.node_health import NodeProblem
@@ -65,11 +67,16 @@ async def _switch_over(worker: TaskWorker, link: Link) -> None:
             log.warning("switchover.not_confirmed", error=error.message)
 
 
-def add_health_sources(health: HealthMonitor, worker: TaskWorker, writers: WriterIndex) -> None:
+def add_health_sources(
+    health: HealthMonitor,
+    worker: TaskWorker,
+    writers: WriterIndex,
+    get_level: Callable[[], CompatibilityLevel],
+) -> None:
     """Include the worker's tasks and disks, and stray writers, in the node's health reports."""
 
     async def check_writers() -> list[NodeProblem]:
-        return list_stray_writers(writers, worker.list_ended_container_ids())
+        return list_stray_writers(writers, worker.list_ended_container_ids(), get_level())
 
     health.add_check("the volumes' writers", check_writers)
     health.add_pending_source("the tasks", worker.has_unreported_tasks)
@@ -113,7 +120,9 @@ def _create(context: NodeContext) -> Hooks:
     context.add(worker)
     context.add(worker.log_publisher)
     health = context.get(HealthMonitor)
-    add_health_sources(health, worker, containers.store.writers)
+    add_health_sources(
+        health, worker, containers.store.writers, lambda: settings.compatibility_level
+    )
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
     check_networks = partial(
         check_disconnected_tasks, worker.list_running_tasks, containers.store.all

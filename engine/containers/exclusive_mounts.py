@@ -15,6 +15,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.writers import list_writable_mounts, to_writer
 from engine.runtime.core.mount_record import MountRecord
+from skep.api.behavior_changes.v0_5_data import SECOND_DATABASE_SERVERS
 from skep.api.writers import WriteConflict, WriterKind, find_bound_folder
 
 
@@ -31,12 +32,15 @@ async def with_real_paths(env: ContainersEnv, record: ContainerRecord) -> Contai
 
 def admit_writer(env: ContainersEnv, record: ContainerRecord) -> AbstractContextManager[None]:
     """Reserve a container's data until the store shows it as running. Errors: SecondWriter."""
-    return env.store.writers.admit(to_writer(record)) if record.mounts else nullcontext()
+    if not record.mounts:
+        return nullcontext()
+    return env.store.writers.admit(to_writer(record), ignores_guesses=_ignores_guesses(env))
 
 
 async def find_write_conflict(env: ContainersEnv, record: ContainerRecord) -> WriteConflict | None:
     """Return the conflict for which a container's start would be refused now, if any."""
-    return env.store.writers.find_conflict(to_writer(await with_real_paths(env, record)))
+    writer = to_writer(await with_real_paths(env, record))
+    return env.store.writers.find_conflict(writer, ignores_guesses=_ignores_guesses(env))
 
 
 def map_long_lived_writers(env: ContainersEnv) -> dict[str, str]:
@@ -50,6 +54,10 @@ def map_long_lived_writers(env: ContainersEnv) -> dict[str, str]:
         if writer.kind is WriterKind.LONG_LIVED
         for access in writer.accesses
     }
+
+
+def _ignores_guesses(env: ContainersEnv) -> bool:
+    return SECOND_DATABASE_SERVERS.is_disabled_at(env.settings.compatibility_level)
 
 
 def _find_folder(env: ContainersEnv, mount: MountRecord) -> str:

@@ -10,10 +10,12 @@ from engine.containers.events import publish_event
 from engine.containers.exclusive_mounts import admit_writer
 from engine.containers.launch import launch
 from engine.containers.log_delivery import prepare_delivery
+from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove
 from engine.containers.stop import stop
 from engine.containers.supervise import supervise
 from engine.containers.writers import to_writer
+from skep.api.behavior_changes.v0_5_data import ENDED_TASK_CONTAINERS
 from skep.api.errors import Conflict, NotModified
 from skep.api.signals import parse_signal
 from skep.api.writers import check_manual_start
@@ -39,7 +41,7 @@ async def start(
         # Raises if the container cannot be started in its current status.
         next_status(record.state.status, LifecycleEvent.START, record.id)
         if record.is_task and not is_agent:
-            check_manual_start(to_writer(record))
+            _check_manual_start(env, record)
         tracked.cancel_restart_task()
         tracked.stop_requested = False
         tracked.failures = tracked.restart_attempts = 0
@@ -87,8 +89,13 @@ async def restart(
                 f"`docker service ps {writer.service}`"
             )
     else:
-        check_manual_start(writer)
+        _check_manual_start(env, record)
         with admit_writer(env, record):
             await stop_container()
             await start(env, record.id)
     publish_event(env, env.store.get(record.id), "restart")
+
+
+def _check_manual_start(env: ContainersEnv, record: ContainerRecord) -> None:
+    if not ENDED_TASK_CONTAINERS.is_disabled_at(env.settings.compatibility_level):
+        check_manual_start(to_writer(record))

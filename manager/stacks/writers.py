@@ -14,6 +14,7 @@ from manager.orchestrator.claims.core.writers import (
     build_slot,
     get_data_defaults,
     hide_rival,
+    ignores_guesses,
     is_same_data,
     list_roots,
     may_write_to,
@@ -37,7 +38,8 @@ from skep.api.writers import WriteConflict, Writer
 def check_writers(changeset: Changeset) -> None:
     """Add an error for each changed service that a node would refuse. Call it after the writes.
 
-    A conflict is only a hazard if the deploy leaves the service alone, or the defaults permit it.
+    A conflict is only a hazard if the deploy leaves the service alone, or if the stack's defaults
+    or the compatibility level permit it.
     """
     services = [*filter(_may_write, list_services(changeset.tx, changeset.stack))]
     if not services:
@@ -77,11 +79,11 @@ class _PlannedWriters:
     def explain_conflict(self, service: Service, *, is_enforced: bool) -> tuple[str, str] | None:
         """Return a service's conflict with another service, and the remedy.
 
-        is_enforced:  skip the conflicts that older defaults permit.
+        is_enforced:  skip the conflicts that older defaults or an older level permit.
         """
         for writer in self._by_service[service.id]:
             conflicts = (
-                self._enforced.iter_conflicts(writer)
+                self._enforced.iter_conflicts(writer, ignores_guesses=ignores_guesses(self._state))
                 if is_enforced
                 else self._strict.iter_conflicts(with_private_data(writer))
             )

@@ -40,13 +40,13 @@ class WriterIndex:
                 del self._buckets[bucket]
 
     @contextmanager
-    def admit(self, writer: Writer) -> Iterator[None]:
+    def admit(self, writer: Writer, *, ignores_guesses: bool = False) -> Iterator[None]:
         """Reserve a writer's data while it starts, so that only one of two racing starts passes.
 
         Call `put` before the block ends, if the start succeeds.
         Errors:  SecondWriter.
         """
-        if conflict := self.find_conflict(writer):
+        if conflict := self.find_conflict(writer, ignores_guesses=ignores_guesses):
             raise conflict.to_error()
         key = f"reservation {next(self._reservations)}"
         self._put(key, writer)
@@ -55,17 +55,23 @@ class WriterIndex:
         finally:
             self.discard(key)
 
-    def find_conflict(self, writer: Writer) -> WriteConflict | None:
+    def find_conflict(
+        self, writer: Writer, *, ignores_guesses: bool = False
+    ) -> WriteConflict | None:
         """Return a conflict that keeps a writer from starting, if there is one."""
-        return next(self.iter_conflicts(writer), None)
+        return next(self.iter_conflicts(writer, ignores_guesses=ignores_guesses), None)
 
-    def iter_conflicts(self, writer: Writer) -> Iterator[WriteConflict]:
+    def iter_conflicts(
+        self, writer: Writer, *, ignores_guesses: bool = False
+    ) -> Iterator[WriteConflict]:
         """Yield all conflicts that keep a writer from starting."""
         # A tool may mount the parent of many tasks' folders, so skip their rules early.
         command = writer.command if writer.is_tool else None
         for access in writer.accesses:
             for rival, held in self._iter_overlapping(access, command):
-                if rival.id != writer.id and not is_permitted(writer, access, rival, held):
+                if rival.id != writer.id and not is_permitted(
+                    writer, access, rival, held, ignores_guesses=ignores_guesses
+                ):
                     yield WriteConflict(writer, access, rival, held)
 
     def _iter_overlapping(

@@ -9,6 +9,10 @@ starts; the plan, the scheduler and `skep status` apply the same rules to specs.
     private    all tasks of other stacks
 
 So the services of one stack may write together, as a web server and its worker do.
+
+That a program is a database server is often a guess, and two servers may keep separate files in
+one volume. Below the compatibility level 0.5.0, callers pass `ignores_guesses`: only a declared
+database then keeps out a second server.
 """
 
 from __future__ import annotations
@@ -148,10 +152,19 @@ class WriteConflict(Struct, frozen=True):
         if self.writer.service == self.rival.service:
             return "run only one container of the service"
         remedy = f"use another {'folder or node' if is_folder else 'volume'}, or mount it read-only"
-        if self.access.is_database or self.rival_access.is_database:
-            return remedy
         label = f"both services {SHARED_FOLDERS}=TARGET" if is_folder else f"it {VOLUME_USE}=shared"
-        return f"{remedy}; or, if two writers are safe, label {label}"
+        if not (self.access.is_database or self.rival_access.is_database):
+            return f"{remedy}; or, if two writers are safe, label {label}"
+        if self.writer.is_in_stack_of(self.rival):
+            # On shared data, a task with a port would start beside its predecessor by default.
+            label += ", and give both the update order stop-first"
+        elif is_permitted(
+            self.writer, self.access, self.rival, self.rival_access, ignores_guesses=True
+        ):
+            label = f"both services {DATABASE}=none"
+        else:
+            return remedy
+        return f"{remedy}; or, if the servers keep separate files, label {label}"
 
     def to_error(self) -> SecondWriter:
         """Return the error with which the node refuses the start."""
@@ -253,16 +266,23 @@ def is_same_program(first: Writer, second: Writer) -> bool:
     return first.is_server and second.is_server
 
 
-def is_permitted(writer: Writer, access: WriteAccess, rival: Writer, held: WriteAccess) -> bool:
+def is_permitted(
+    writer: Writer, access: WriteAccess, rival: Writer, held: WriteAccess, *, ignores_guesses: bool
+) -> bool:
     """Return whether `writer` may start while `rival` holds an overlapping access."""
+    is_judged = not ignores_guesses or bool(writer.is_declared_server or rival.is_declared_server)
+    is_same = is_judged and is_same_program(writer, rival)
+    is_copy = is_same or writer.command == rival.command
     if rival.kind is not WriterKind.TASK:
-        return not _excludes_outsider(writer, access, rival, held)
+        return not _excludes_outsider(access, held, is_same=is_same, is_copy=is_copy and is_judged)
     if writer.kind is not WriterKind.TASK:
-        is_server = writer.kind is WriterKind.LONG_LIVED or _is_copy_of(writer, rival)
-        return not (is_server and _excludes_outsider(rival, held, writer, access))
+        is_server = writer.kind is WriterKind.LONG_LIVED or is_copy
+        return not is_server or not _excludes_outsider(
+            held, access, is_same=is_same, is_copy=is_copy and is_judged
+        )
     if writer.service == rival.service:
         # A task without the guard may date from a time when the service had several replicas.
-        is_server = access.is_database and not held.is_shared and is_same_program(writer, rival)
+        is_server = access.is_database and not held.is_shared and is_same
         return not (access.is_single and (held.is_single or is_server))
     is_foreign, both = not writer.is_in_stack_of(rival), (access, held)
     guards_database = any(side.is_database and side.is_single for side in both)
@@ -271,21 +291,18 @@ def is_permitted(writer: Writer, access: WriteAccess, rival: Writer, held: Write
         return True
     if is_foreign and any(side.is_private for side in both):
         return False
-    return not (guards_database and is_same_program(writer, rival))
+    return not (guards_database and is_same)
 
 
 def _excludes_outsider(
-    task: Writer, access: WriteAccess, outsider: Writer, outside_access: WriteAccess
+    access: WriteAccess, outside_access: WriteAccess, *, is_same: bool, is_copy: bool
 ) -> bool:
-    if access.is_single and access.is_database and is_same_program(task, outsider):
+    """Judge a task's access. is_same, is_copy:  the outsider has its program; or its command."""
+    if access.is_single and access.is_database and is_same:
         return True
     # Before the defaults 0.5.0, a parent or a child of a folder does not count.
     is_same_data = access.is_private or access.source == outside_access.source
-    return access.is_exclusive and (is_same_data or _is_copy_of(outsider, task))
-
-
-def _is_copy_of(outsider: Writer, task: Writer) -> bool:
-    return outsider.command == task.command or is_same_program(outsider, task)
+    return access.is_exclusive and (is_same_data or is_copy)
 
 
 def _is_same_image(first: str, second: str) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from manager.data.core.locations import may_list
-from manager.data.operations.core.machine import request_cancellation
+from manager.data.operations.core.machine import explain_skipped_rollback, request_cancellation
 from manager.data.operations.core.members import compute_primary_timeout_s
 from manager.data.operations.core.tasks import START_TIMEOUT_S, list_tasks
 from manager.data.operations.loop import OperationLoop
@@ -77,7 +77,7 @@ def render_operation(
         Repository=operation.repository,
         SourceNode=get_node_name(state, operation.source_node_id),
         TargetNode=get_node_name(state, operation.target_node_id),
-        Message=_describe_progress(operation, tasks),
+        Message=_describe_progress(state, operation, tasks),
         Notes=operation.notes,
         Drains=[get_node_name(state, node_id) for node_id in operation.drains],
         DoneBytes=progress.DoneBytes if progress else 0,
@@ -87,14 +87,14 @@ def render_operation(
     )
 
 
-def _describe_progress(operation: VolumeOperation, tasks: list[Task]) -> str:
+def _describe_progress(state: State, operation: VolumeOperation, tasks: list[Task]) -> str:
     """Return an operation's message, and mention a rollback that runs or may follow."""
     message, restore = operation.message, operation.restore
     if not (message and restore and operation.is_active):
         return message
     if operation.rollback_cause:
         return f"rolling back: {message}"
-    fallback = None if restore.skips_rollback else restore.fallback
+    fallback = None if explain_skipped_rollback(state, restore) else restore.fallback
     awaits_health = operation.phase is VolumeOperationPhase.STARTING and any(
         task.status.State is TaskState.STARTING for task in tasks
     )

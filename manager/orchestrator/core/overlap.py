@@ -36,12 +36,14 @@ from manager.scheduler.core.requirements import host_ports
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from manager.state.queries.stacks import has_stack_default, list_services
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.behavior_changes.v0_5 import CLIENTS_THROUGH_JOBS
+from skep.api.behavior_changes.v0_5_data import SECOND_DATABASE_SERVERS
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.databases import is_database
+from skep.api.databases import declares_database, is_database
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
@@ -212,7 +214,12 @@ def is_exclusive(state: State, service: Service, mount: DataMount) -> bool:
     """Return whether a mount may have only one writer, which is the default assumption."""
     if not mount.is_written or mount.is_shared:
         return False
-    if mount.is_per_slot or holds_database(service.spec, mount):
+    if mount.is_per_slot:
+        return True
+    if holds_database(service.spec, mount) and (
+        declares_database(service.spec.Labels)
+        or not is_change_disabled(state, SECOND_DATABASE_SERVERS)
+    ):
         return True
     return not (
         has_several_replicas(service.spec)

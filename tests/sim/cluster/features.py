@@ -37,6 +37,7 @@ from agent.tunnel import feature as tunnel
 from agent.volumes import feature as volumes
 from agent.wireguard import feature as wireguard
 from agent.wireguard.sync import WireGuardSync
+from skep.api.compatibility import NEWEST_LEVEL
 from tests.fakes.counters import idle_sampler, idle_traffic_sampler
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_sockets import FakeTaskSockets
@@ -119,7 +120,9 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
     )
     worker = context.add(TaskWorker(env))
     context.add(worker.log_publisher)
-    tasks.add_health_sources(context.get(HealthMonitor), worker, machine.engine.writers)
+    tasks.add_health_sources(
+        context.get(HealthMonitor), worker, machine.engine.writers, lambda: NEWEST_LEVEL
+    )
     return tasks.build_hooks(worker)
 
 

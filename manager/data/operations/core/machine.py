@@ -33,13 +33,14 @@ from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import node_volume_id
+from manager.state.objects.restore import Restore
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.preview_volumes import with_preview_label
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import VolumeBusy
-from skep.api.behavior_changes.v0_5_data import RESTORES_GO_FIRST
+from skep.api.behavior_changes.v0_5_data import RESTORE_ROLLBACKS, RESTORES_GO_FIRST
 from skep.api.errors import Conflict
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationKind as Kind
@@ -158,6 +159,16 @@ def _switch_members(
         names = (name for name in claim.sources if name in operation.volumes)
         cleanups += [Cleanup(node_id=claim.node_id, volume=name) for name in names]
     return replace(operation, phase=Phase.STARTING, cleanups=[*dict.fromkeys(cleanups)])
+
+
+def explain_skipped_rollback(state: State, restore: Restore) -> str:
+    """Return why restored data stays even if its services fail on it; "" if it does not."""
+    if restore.skips_rollback:
+        return "you gave --no-rollback"
+    # Below that level, a service's volumes are restored in turn, and it may fail in between.
+    if restore.group is None and is_change_disabled(state, RESTORE_ROLLBACKS):
+        return f"the cluster's compatibility level is below {RESTORE_ROLLBACKS.level}"
+    return ""
 
 
 def begin_rollback(operation: VolumeOperation, cause: str) -> VolumeOperation:

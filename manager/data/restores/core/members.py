@@ -47,22 +47,21 @@ def choose_members(
     rights: Rights | Unrestricted,
     request: VolumeRestoreRequest,
     snapshots: Sequence[StoredSnapshot],
+    *,
+    is_replicated: bool,
 ) -> tuple[list[RestoreMember], list[str]]:
     """Return the volumes of a restore, the named one first, and warnings.
 
+    is_replicated:  the volume belongs to a replication group, which has a set at every level.
     Errors:  NotFound, InvalidArgument, Conflict, PermissionDenied.
     """
-    # A script for 0.4.0 restores each volume in turn, and would fail on one that exists by then.
-    is_alone = (
-        request.Only
-        or request.Raw
-        or (is_change_disabled(state, VOLUME_SETS) and not request.Replace)
-    )
-    if request.Only or request.Raw:
+    has_sets = is_replicated or not is_change_disabled(state, VOLUME_SETS)
+    is_alone = request.Only or request.Raw or not has_sets
+    if is_alone:
         snapshots = [replace(stored, others=(), missing=()) for stored in snapshots]
     first, source_owner, warnings = _choose_first(state, rights, request, snapshots)
     members, group = [first], find_group(state, first.location)
-    others = first.stored.others if first.stored and not is_alone else ()
+    others = first.stored.others if first.stored else ()
     snapshot_of = {stored.snapshot.Volume: stored for stored in others}
     copy_of = _map_other_copies(state, first.copy, group) if first.copy and not is_alone else {}
     for source in sorted({*snapshot_of, *copy_of}):

@@ -89,7 +89,9 @@ def plan_restore(
     Errors:  NotFound, InvalidArgument, Conflict, PermissionDenied.
     """
     replica = find_restored_member(tx, rights, request)
-    members, warnings = choose_members(tx, rights, request, snapshots)
+    members, warnings = choose_members(
+        tx, rights, request, snapshots, is_replicated=replica is not None
+    )
     if replica is not None:
         plan = plan_group_restore(tx, request, replica, members, operation_id)
         return replace(plan, Warnings=[*warnings, *plan.Warnings])

@@ -6,7 +6,12 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from manager.data.operations.core.machine import advise_return, begin_rollback, build_kept_name
+from manager.data.operations.core.machine import (
+    advise_return,
+    begin_rollback,
+    build_kept_name,
+    explain_skipped_rollback,
+)
 from manager.data.operations.core.tasks import (
     assess_start,
     group_replicas,
@@ -111,8 +116,8 @@ def settle_rollback(tx: Transaction, operation: VolumeOperation) -> None:
 
 
 def _explain_no_rollback(tx: Transaction, operation: VolumeOperation, fallback: Fallback) -> str:
-    if get_restore(operation).skips_rollback:
-        return "you gave --no-rollback"
+    if reason := explain_skipped_rollback(tx, get_restore(operation)):
+        return reason
     for node_id in (*operation.target_node_ids, operation.source_node_id):
         if not is_up(tx.nodes.get(node_id)):
             return f"{get_node_name(tx, node_id)} is down"

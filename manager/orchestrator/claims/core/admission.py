@@ -30,6 +30,7 @@ from manager.state.queries.stacks import list_revisions
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.autoscale import AUTOSCALING
+from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import STATEFUL, VOLUME_USE
 from skep.api.types.claims import describe_data
@@ -91,9 +92,10 @@ def explain_database_replicas(
     mounts = (m for m in slot.mounts if m.source in sources and not m.is_per_slot)
     if (mount := next(mounts, None)) is None:
         return None
-    return _describe_replicas(mount.source), (
-        "keep one replica, or give each its own data, with {{.Task.Slot}} in the name"
-    )
+    remedy = "keep one replica, or give each its own data, with {{.Task.Slot}} in the name"
+    if not DATABASE.is_set(service.spec.Labels):
+        remedy += f"; or, if their files are separate, label the service {DATABASE}=none"
+    return _describe_replicas(mount.source), remedy
 
 
 def _describe_replicas(source: str) -> str:

@@ -11,6 +11,7 @@ from manager.orchestrator.claims.core.consumers import get_task_consumer
 from manager.orchestrator.claims.core.writers import (
     build_guard_labels,
     hide_rival,
+    ignores_guesses,
     to_task_writer,
     with_private_data,
 )
@@ -27,13 +28,17 @@ from skep.api.writers import GUARD_LABELS, WriteConflict, Writer
 def check_writers(view: View) -> Iterator[Finding]:
     """Report each service with a second writer; only warn if its stack's defaults permit that."""
     reported: set[str] = set()
+    is_lenient = ignores_guesses(view)
     for node_id in sorted({claim.node_id for claim in view.claims.scan() if claim.node_id}):
         writers = [*_iter_running_writers(view.unfiltered, node_id)]
+        # Below the level, even a warning would fail `skep status --strict` on a sound cluster.
+        private = () if is_lenient else map(with_private_data, writers)
         for level, index in (
             (FindingLevel.ERROR, WriterIndex(writers)),
-            (FindingLevel.WARNING, WriterIndex(map(with_private_data, writers))),
+            (FindingLevel.WARNING, WriterIndex(private)),
         ):
-            for conflict in filter(None, map(index.find_conflict, index)):
+            conflicts = (index.find_conflict(w, ignores_guesses=is_lenient) for w in index)
+            for conflict in filter(None, conflicts):
                 name = conflict.writer.service
                 if name not in reported and view.services.find(name=name) is not None:
                     reported.add(name)

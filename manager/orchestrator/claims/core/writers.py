@@ -26,12 +26,13 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.targets import is_live_task
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
-from skep.api.behavior_changes.v0_5_data import PRIVATE_DATA
+from skep.api.behavior_changes.v0_5_data import PRIVATE_DATA, SECOND_DATABASE_SERVERS
 from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
@@ -59,10 +60,16 @@ def build_guard_labels(state: State, task: Task, slot: VolumeConsumer) -> dict[s
         single = labels.pop(EXCLUSIVE_LABEL, "") or labels.pop(SINGLE_LABEL, "")
         run, replica = to_task_writer(task), _build_writer(service.id, service.spec, slot.slot, {})
         has_database = any(access.is_database for access in run.accesses)
-        is_strict = PRIVATE_LABEL in labels or has_database or run.is_server
+        is_judged = replica.is_declared_server or not ignores_guesses(state)
+        is_strict = PRIVATE_LABEL in labels or (is_judged and (has_database or run.is_server))
         if single and is_strict and is_same_program(run, replica):
             labels[SINGLE_LABEL] = single
     return labels
+
+
+def ignores_guesses(state: State) -> bool:
+    """Return whether the compatibility level permits a second server beside a guessed database."""
+    return is_change_disabled(state, SECOND_DATABASE_SERVERS)
 
 
 def to_task_writer(task: Task, guards: Mapping[str, str] | None = None) -> Writer:
@@ -158,7 +165,7 @@ def find_task_conflict(
         if is_live_task(other) and may_write_to(other.spec, roots)
     )
     prior = _iter_prior_conflicts(state, task, writer, node_id)
-    conflicts = chain(rivals.iter_conflicts(writer), prior)
+    conflicts = chain(rivals.iter_conflicts(writer, ignores_guesses=ignores_guesses(state)), prior)
     return next((conflict for conflict in conflicts if is_same_data(state, conflict)), None)
 
 
@@ -173,7 +180,8 @@ def _iter_prior_conflicts(
     for service in _iter_nearby_services(state, writer, node_id):
         if service.id == task.service_id or service.job is not None or not wants_tasks(service):
             continue
-        if conflict := WriterIndex([to_service_writer(state, service, 1)]).find_conflict(writer):
+        rivals = WriterIndex([to_service_writer(state, service, 1)])
+        if conflict := rivals.find_conflict(writer, ignores_guesses=ignores_guesses(state)):
             rank = _rank(state, service, conflict.rival_access.source, node_id)
             own_rank = _rank(state, own_service, conflict.access.source, node_id)
             if rank[0] < math.inf and rank < own_rank:

@@ -9,7 +9,8 @@ from agent.tasks.core.stray_writers import list_stray_writers
 from engine.containers.create import create
 from engine.containers.start import restart, start
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, RestartPolicy
 from skep.api.writers import SecondWriter
 from tests.fakes.node import Daemon, Machine
@@ -93,6 +94,45 @@ async def test_only_a_permitted_task_starts_beside_another(daemon, case, order):
     assert await try_start(daemon, await create_task(daemon, *second)) == is_permitted
 
 
+@pytest.mark.parametrize("case", CASES)
+async def test_older_level_permits_a_second_database_server(daemon, case):
+    daemon.env.settings.compatibility_level = CompatibilityLevel.V0_4
+    first, second, is_permitted = CASES[case]
+    await run_task(daemon, *first)
+
+    has_started = await try_start(daemon, await create_task(daemon, *second))
+
+    assert has_started == (is_permitted or case in ("two servers", "database of 0.4.0"))
+
+
+@pytest.mark.parametrize("guard", [SINGLE_LABEL, EXCLUSIVE_LABEL])
+async def test_older_level_permits_a_second_server_outside_the_swarm(daemon, guard):
+    await run_task(daemon, "a_db.1", MYSQL, [guard], "mysqld")
+    request = ContainerCreateRequest(
+        Image="busybox", Cmd=["mysqld", "--datadir=other"], HostConfig=HostConfig(Binds=[MYSQL])
+    )
+    created = await create(daemon.env, request, "other", admission=UNRESTRICTED)
+    assert not await try_start(daemon, created.Id)
+    level = daemon.env.settings.compatibility_level = CompatibilityLevel.V0_4
+
+    assert await try_start(daemon, created.Id)
+    assert list_stray_writers(daemon.store.writers, (), level) == []
+
+
+@pytest.mark.parametrize("command", [start, restart])
+async def test_older_level_starts_an_ended_task_but_not_beside_its_replacement(daemon, command):
+    daemon.env.settings.compatibility_level = CompatibilityLevel.V0_4
+    await exit_container(daemon, await run_task(daemon, "a_db.1"))
+    replacement = await run_task(daemon, "a_db.2")
+    with pytest.raises(SecondWriter):
+        await command(daemon.env, "a_db.1")
+    await exit_container(daemon, replacement)
+
+    await command(daemon.env, "a_db.1")
+
+    assert list_running(daemon) == ["a_db.1"]
+
+
 async def test_exactly_one_of_racing_starts_passes(daemon):
     ids = [await create_task(daemon, f"{stack}_db.1") for stack in "abc"]
 
@@ -147,7 +187,7 @@ async def test_new_daemon_reports_stray_writers_and_stops_none(daemon):
     upgraded = Daemon(daemon.machine)
     await upgraded.boot()
 
-    problems = list_stray_writers(upgraded.store.writers, {ended_id})
+    problems = list_stray_writers(upgraded.store.writers, {ended_id}, NEWEST_LEVEL)
     assert [problem.message.split()[2] for problem in problems] == ["a_db.1", "server"]
     assert len(list_running(upgraded)) == 4
     await upgraded.kill()

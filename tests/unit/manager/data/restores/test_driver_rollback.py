@@ -7,6 +7,7 @@ from manager.data.listing.core.prune import plan_prune
 from manager.data.operations.core.machine import request_cancellation
 from manager.data.operations.queries import inspect_operation
 from manager.data.status.core.problems import list_problems
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.tasks import RestartCondition, RestartPolicy
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
@@ -72,6 +73,18 @@ def test_service_returns_to_its_old_data(world, condition):
     assert operation.message.endswith(f"; the old data is back on host-{home}")
     assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
     assert [".failed-" in note for note in operation.notes] == [True, True]
+
+
+def test_older_level_restores_matching_volumes_in_turn(world, home):
+    world.set_level(CompatibilityLevel.V0_4)
+    data = world.nodes.data
+    world.agents[home]._crashes = lambda _: data[home, "shop_pg"] != data[home, "shop_wal"]
+
+    first, second = (world.restore(name, Replace=True) for name in NAMES)
+
+    assert (first.phase, second.phase) == (Phase.FAILED, Phase.COMPLETED)
+    assert "stays, since the cluster's compatibility level is below 0.5.0" in first.notes[-1]
+    assert [data[home, name] for name in NAMES] == ["damaged", "damaged"]
 
 
 @pytest.mark.parametrize("rolls_back", [True, False])

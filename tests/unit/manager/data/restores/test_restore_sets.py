@@ -94,7 +94,24 @@ def test_older_level_creates_only_the_named_volume(world, home):
     operation = world.restore("shop_pg", As="staging_pg")
 
     assert operation.volumes == ["staging_pg"]
-    assert world.read(operation.target_node_id)["staging_pg"] == "new"
+    assert world.read(operation.target_node_id)["staging_pg"] == "partial"
+
+
+def test_older_level_replaces_only_the_named_volume(world, home):
+    world.set_level(CompatibilityLevel.V0_4)
+
+    world.restore("shop_pg", Replace=True)
+
+    assert read_set(world) == ["partial", "live"]
+
+
+def test_older_level_returns_only_the_named_volume_from_its_copy(world, home):
+    world.restore("shop_pg", Replace=True)
+    world.set_level(CompatibilityLevel.V0_4)
+
+    world.restore("shop_pg", Replace=True, Copy=find_copy(world, "shop_pg"))
+
+    assert read_set(world) == ["live", "new"]
 
 
 def test_volume_that_now_serves_another_service_is_left_alone(world, home):

@@ -7,6 +7,8 @@ from manager.orchestrator.claims.core.findings import check_writers
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.labels.table.databases import DATABASE
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSpec
 from tests.stateful.invariants import live_tasks
@@ -85,6 +87,63 @@ def test_first_deploy_refuses_two_servers_on_one_volume(shop):
 
     assert "destroys a database" in shop.plan(replicas).Errors[0]
     assert "beside shop_" in shop.plan(services).Errors[0]
+
+
+def two_servers(image=MYSQL, mount=DATA, **labels):
+    return stack(*(app(name, mount, image=image, labels=labels) for name in "ab"))
+
+
+@pytest.mark.parametrize("names", [["a", "b"], ["a", "a"]], ids=["services", "replicas"])
+def test_older_level_runs_updates_and_restarts_two_servers_on_one_volume(shop, names):
+    shop.volume_nodes = None
+    shop.set_level(CompatibilityLevel.V0_4)
+    for image in (MYSQL, "mysql:9"):
+        specs = (app(n, DATA, image=image, count=names.count(n)) for n in sorted({*names}))
+        assert shop.deploy(stack(*specs)) is DeployState.DEPLOYED
+
+    for availability in ("drain", "active"):
+        shop.change_node(shop.homes["pg"], Availability=availability)
+        shop.wait(10)
+
+    assert [node for name in {*names} for node in shop.list_nodes(name)] == [shop.homes["pg"]] * 2
+    assert [*check_writers(shop.view)] == []
+
+
+def test_older_level_warns_of_two_servers_unless_they_are_declared(shop):
+    shop.set_level(CompatibilityLevel.V0_4)
+    labels = {"skep.database": "redis"}
+
+    guessed, declared = (shop.plan(two_servers("redis:8", **ls)) for ls in ({}, labels))
+
+    assert guessed.Errors == []
+    assert "beside shop_" in guessed.Hazards[0].Message
+    assert "beside shop_" in declared.Errors[0]
+
+
+def test_remedy_for_two_servers_moves_no_files(shop):
+    shop.volume_nodes = None
+    shop.set_level(CompatibilityLevel.V0_4)
+    shop.deploy(two_servers())
+    shop.set_level(CompatibilityLevel.V0_5)
+    assert "label it skep.volume=shared" in shop.plan(two_servers("mysql:9")).Errors[0]
+
+    assert shop.deploy(two_servers(mount=SHARED)) is DeployState.DEPLOYED
+
+    assert shop.list_nodes("a") == shop.list_nodes("b") == [shop.homes["pg"]]
+    assert [*check_writers(shop.view)] == []
+
+
+def test_remedy_for_servers_of_two_stacks_moves_no_files(shop):
+    guessed, plain = (
+        app("db", DATA, image=MYSQL, labels=ls) for ls in ({}, {DATABASE.name: "none"})
+    )
+    shop.deploy(stack(guessed), Defaults=StackDefaults.V0_4)
+    refusal = shop.plan(staging(guessed), Defaults=StackDefaults.V0_4).Errors[0]
+
+    shop.deploy(stack(plain))
+
+    assert "label both services skep.database=none" in refusal
+    assert shop.plan(staging(plain), Defaults=StackDefaults.V0_4).Errors == []
 
 
 def test_replicas_of_a_database_may_each_have_a_volume(shop):
