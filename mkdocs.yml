@@ -121,6 +121,7 @@ nav:
           - guides/debug-a-task.md
           - guides/troubleshooting.md
           - guides/maintain-a-node.md
+          - guides/update-the-system.md
           - guides/upgrade.md
   - Concepts:
       - concepts/how-a-cluster-works.md

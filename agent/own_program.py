@@ -21,7 +21,8 @@ def build_command(module: str, arguments: Sequence[str] = ()) -> list[str]:
 
 
 def _main() -> None:
-    sys.path.insert(0, str(Path(__file__).resolve().parents[1]))  # also before PYTHONPATH
+    # Also before PYTHONPATH. A link stays unresolved, since an upgrade may remove its target.
+    sys.path.insert(0, str(Path(__file__).absolute().parents[1]))
     del sys.argv[0]
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 

@@ -52,7 +52,7 @@ stop_daemon() {
     local pid
     if [ "$socket" = /run/skep.sock ] && [ -e /etc/systemd/system/skep.service ]; then
         systemctl disable --now skep.service || true
-        rm -f /etc/systemd/system/skep.service
+        rm -f /etc/systemd/system/skep.service /etc/needrestart/conf.d/skep.conf
         systemctl daemon-reload || true
     fi
     [ -e "$pidfile" ] || return 0

@@ -24,6 +24,9 @@ start_service() {
     unit=$(<packaging/skep.service)
     if [[ $program == *" "* ]]; then program=\"$program\"; fi
     printf '%s\n' "${unit/\/usr\/bin\/skep/"$program"}" >/etc/systemd/system/skep.service
+    if [ -d /etc/needrestart/conf.d ]; then
+        cp packaging/deb/needrestart.conf /etc/needrestart/conf.d/skep.conf
+    fi
     systemctl daemon-reload
     systemctl enable --now skep.service
 }

@@ -8,6 +8,7 @@ from typing import Final
 from agent.feature import NodeContext, NodeFeature
 from agent.health.diagnosis import describe_stopped_manager
 from agent.health.disks import DiskSpaceMonitor
+from agent.health.libraries import LibraryMonitor
 from agent.health.monitor import HealthMonitor
 from agent.health.ports import check_port_conflicts
 from agent.health.reporter import HealthReporter
@@ -72,6 +73,8 @@ def _create(context: NodeContext) -> Hooks:
     health.add_check("paused tasks", partial(check_paused_tasks, containers))
     health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
     health.add_check("the published ports", partial(check_port_conflicts, engine.overlay))
+    libraries = LibraryMonitor(lambda: containers.settings.compatibility_level)
+    health.add_check("the system's libraries", libraries.check)
     task_resources = TaskResourceMonitor(containers, data_root)
     health.add_check("the tasks' volumes", task_resources.check)
     health.list_task_problems = task_resources.list_problems

@@ -86,9 +86,13 @@ make_environment() { # a virtual environment on the system's own Python
         >"$root/usr/lib/skep/pyvenv.cfg"
     ln -s "/usr/bin/python$python" "$root/usr/lib/skep/bin/python3"
     ln -s python3 "$root/usr/lib/skep/bin/python"
+    ln -s "lib/python$python/site-packages" "$root/usr/lib/skep/site-packages"
     cat >"$root/usr/lib/skep/bin/skep" <<'SCRIPT'
 #!/usr/lib/skep/bin/python3 -I
 import sys
+
+# Through this link, a running daemon finds its workers after an upgrade to another Python.
+sys.path.insert(0, "/usr/lib/skep/site-packages")
 
 from skep.client.main import main
 
@@ -109,6 +113,8 @@ add_files() {
     install -m 644 packaging/skep*.service packaging/skep.socket packaging/skep-backup.timer \
         "$root/lib/systemd/system/"
     install -D -m 644 packaging/deb/daemon.json "$root/etc/skep/daemon.json"
+    install -D -m 644 -t "$root/usr/share/skep" packaging/deb/{apt,needrestart}.conf
+    install -D -m 755 packaging/deb/check_removal.sh "$root/usr/lib/skep/check-removal"
     install -D -m 755 packaging/docker-rollout "$root/usr/libexec/docker/cli-plugins/docker-rollout"
     install -D -m 644 -t "$root/usr/share/skep" \
         helm/skep/files/prometheus-alerts.yaml helm/skep/files/grafana-dashboard.json

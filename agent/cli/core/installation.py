@@ -18,10 +18,16 @@ SOCKET_PATH = "run/skep.sock"
 DOCKER_SOCKET_PATH = "run/docker.sock"
 TMPFILES_CONF_PATH = "etc/tmpfiles.d/skep-docker-socket.conf"
 DROP_IN_PATH = "etc/systemd/system/skep.service.d/docker-paths.conf"
+NEEDRESTART_PATH = "etc/needrestart/conf.d/skep.conf"
 DOCKER_CONTAINERS_PATH = "var/lib/docker/containers"
 DOCKER_UNITS = ("docker.socket", "docker.service")
 # The content of packaging/deb/daemon.json, used to detect whether the user has edited the file.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
+# The content of packaging/deb/needrestart.conf.
+_NEEDRESTART_CONFIGURATION = """\
+# Written by Skep. A restart would lock a manager with autolock, so needrestart only lists Skep.
+$nrconf{override_rc}{qr(^skep(-backup)?\\.service$)} = 0;
+"""
 # An environment variable enables docker-paths: older releases ignore it, and daemon.json is intact.
 _DROP_IN = f"""\
 [Unit]
@@ -109,6 +115,7 @@ def plan_install(
     start_steps = [Systemctl(("daemon-reload",)), Systemctl(("enable", "--now", "skep.service"))]
     if not state.has_packaged_unit:
         steps.append(WriteFile(UNIT_PATH, unit_content))
+        steps.append(WriteFile(NEEDRESTART_PATH, _NEEDRESTART_CONFIGURATION))
     if replace_docker:
         if state.docker_units:
             steps.append(Systemctl(("disable", "--now", *state.docker_units)))

@@ -60,7 +60,8 @@ fi
 root=$1/root
 mkdir -p "$root/DEBIAN" "$root/etc/skep"
 dpkg-query --listfiles skep | grep '^/' | grep -v '^/etc/' | while IFS= read -r path; do
-    if [ ! -d "$path" ] && [ -e "$path" ]; then printf '.%s\n' "$path"; fi
+    if [ -d "$path" ] && [ "$path" != /usr/lib/skep/site-packages ]; then continue; fi
+    if [ -e "$path" ]; then printf '.%s\n' "$path"; fi
 done >"$1/files"
 tar -cf "$1/files.tar" --verbatim-files-from -T "$1/files"
 tar -xf "$1/files.tar" -C "$root"

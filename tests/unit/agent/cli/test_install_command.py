@@ -61,6 +61,14 @@ def test_package_installs_without_another_unit(
     assert main(["install", "--replace-docker", "--yes", "--root", str(system)]) == 0
 
 
+def test_needrestart_gets_the_same_exemption_as_from_the_package(system: Path) -> None:
+    packaged = Path(__file__).parents[4] / "packaging/deb/needrestart.conf"
+
+    assert main(["install", "--yes", "--root", str(system)]) == 0
+
+    assert (system / "etc/needrestart/conf.d/skep.conf").read_text() == packaged.read_text()
+
+
 def test_nothing_is_done_without_a_yes(system: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["install", "--root", str(system)]) == 1
 

@@ -28,6 +28,7 @@ def test_service_is_written_and_started() -> None:
         describe_step(step) for step in plan_install(InstallState(), "[Unit]", replace_docker=False)
     ] == [
         "write /etc/systemd/system/skep.service",
+        "write /etc/needrestart/conf.d/skep.conf",
         "systemctl daemon-reload",
         "systemctl enable --now skep.service",
     ]

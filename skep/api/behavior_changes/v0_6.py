@@ -1,0 +1,19 @@
+"""The changes of behaviour in 0.6.0."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.stored import no_object
+from skep.api.compatibility import CompatibilityLevel
+
+_gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_6)
+
+OUTDATED_LIBRARIES: Final = _gated(
+    "`skep status`, while a node runs on libraries that its system's updates have replaced",
+    "does not report it",
+    "warns of `outdated-libraries`, and so exits with 1 under `--strict`",
+    affects=no_object,
+)
