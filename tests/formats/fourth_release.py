@@ -46,7 +46,9 @@ def read_routes(host: Host) -> dict[str, Any]:
     return {route: host.get(route) for route in ROUTES}
 
 
-def _populate(host: Host, program: Path) -> None:
+def populate_with_levels(host: Host, program: Path) -> None:
+    """Add a sample of what 0.4.0 can store; the cluster ends at the level 0.4.0."""
+
     def skep(*args: str) -> None:
         command = [sys.executable, "-m", "agent", *args, "-H", host.url]
         subprocess.run(command, cwd=program, check=True)
@@ -67,7 +69,7 @@ def main() -> None:
     with archive_hosts(partial(UpgradableHost, program=program), NAME) as hosts:
         first = hosts[0]
         second_release.populate_with_histories(hosts, program)
-        _populate(first, program)
+        populate_with_levels(first, program)
         third_release.populate_with_stacks(first, program)
         (first.root / "routes.json").write_text(json.dumps(read_routes(first), indent=1))
         write_archive(hosts, ARCHIVE)

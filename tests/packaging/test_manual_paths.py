@@ -81,8 +81,9 @@ def test_package_keeps_each_page_name_of_a_release(commit: str, installed: Path)
 
 
 @needs_repository
-def test_package_keeps_each_page_of_the_fourth_release(installed: Path) -> None:
-    paths = run_git("ls-tree", "-r", "--name-only", "6e62e7b70", "docs/")
+@pytest.mark.parametrize("commit", ["6e62e7b70", "834e5ac34"], ids=["0.4.0", "0.5.0"])
+def test_package_keeps_each_page_of_a_later_release(commit: str, installed: Path) -> None:
+    paths = run_git("ls-tree", "-r", "--name-only", commit, "docs/")
 
     assert [path for path in paths if not (installed / path).is_file()] == []
 

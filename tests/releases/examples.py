@@ -275,6 +275,77 @@ _FOURTH: Sequence[Step] = (
     Step(("run-jobs.md", 5)),
 )
 
+_IN_BLOG = {"skep rollback": "skep rollback --stack blog"}
+_FIND_COPY = "copy=$(api /cluster/volumes | grep -o 'store_rows.replaced-[0-9a-z]*' | head -1)"
+_KILL = "\n    stop_signal: SIGKILL"
+# The guides for deploys, rollouts, secrets, jobs and backups.
+_FIFTH: Sequence[Step] = (
+    Step(("deploy-a-stack.md", 5), {"replicas: 3": "replicas: 1"}, file="blog.yml"),
+    Step("echo key > api-key.txt"),
+    Step(("deploy-a-stack.md", 6), output="last line"),
+    Step(("deploy-a-stack.md", 8), varying=_SHORT_DIGESTS),
+    Step(("deploy-a-stack.md", 10), output="last line"),
+    Step(("roll-back.md", 1), _IN_BLOG, lines=slice(0, 2), varying=_SHORT_DIGESTS),
+    Step(("roll-back.md", 1), _IN_BLOG, lines=slice(2, 3), output="last line"),
+    Step("docker service ls --format '{{.Name}} {{.Image}}'\nskep stack status -q blog"),
+    REMOVE_SERVICES,
+    _FOUR_REVISIONS,
+    Step(("roll-back.md", 5)),
+    _SHOW_IMAGE,
+    REMOVE_SERVICES,
+    Step(
+        ("canary.md", 1),
+        {"10:1m": "10:1s", "replicas: 4": "replicas: 2", "bake: 2m": "bake: 1s"},
+        file="compose.yaml",
+    ),
+    Step(("canary.md", 2), {"10.199.0.11": "'$MANAGER'", "20000": "600"}, output="none"),
+    Step("skep rollout status --format '{{.State}} {{.Step}} {{.Share}}' site_web"),
+    Step(("canary.md", 3), output="none"),
+    Step(("canary.md", 4), output="none"),
+    Step(("canary.md", 5), output="none"),
+    Step("docker service ls --format '{{.Name}} {{.Image}}'"),
+    REMOVE_SERVICES,
+    Step(("use-secrets.md", 2), {"sleep 1000": f"sleep 1000{_KILL}"}, file="env.yml"),
+    Step("""
+        printf '%s\\n' 'STRIPE_KEY="first key"' "TOKEN='ab\\$cd'" > production.env
+        echo second key > new-key.txt
+        skep deploy --quiet -c env.yml --stack shop
+    """),
+    Step(("use-secrets.md", 7), output="last line"),
+    Step("skep exec shop_app env | grep -E '^(STRIPE_KEY|TOKEN)=' | sort"),
+    REMOVE_SERVICES,
+    _use_secrets("web"),
+    Step(("use-secrets.md", 3), lines=slice(0, 1)),
+    Step(("use-secrets.md", 3), lines=slice(1, 3), output="last line"),
+    Step(("use-secrets.md", 5), lines=slice(0, 1), output="last line"),
+    Step(("use-secrets.md", 5), lines=slice(1, 3), varying=r"\b[0-9a-z]{12}\b|host\d"),
+    Step("skep exec web cat /run/secrets/password /settings"),
+    REMOVE_SERVICES,
+    Step(("run-jobs.md", 1), file="compose.yaml"),
+    Step("skep deploy --quiet"),
+    Step(("run-jobs.md", 2)),
+    Step(("run-jobs.md", 4)),
+    REMOVE_SERVICES,
+    Step("""
+        printf '%s\\n' "RESTIC_REPOSITORY=$PWD/backups" RESTIC_PASSWORD=a-password > backups.env
+        skep secret create backups backups.env
+        skep cluster label skep.backup.repository=backups
+    """),
+    Step(("back-up-data.md", 2), {"name: shop": "name: store"}, file="compose.yaml"),
+    Step("skep deploy --quiet\nskep exec db sh -c 'echo saved > /data/row'"),
+    Step(("back-up-data.md", 3), {"shop_": "store_"}, output="none"),
+    Step("skep exec db sh -c 'echo newer > /data/row'"),
+    Step(("back-up-data.md", 6), {"shop_": "store_"}, output="none"),
+    Step("skep exec db cat /data/row"),
+    Step(
+        ("back-up-data.md", 8),
+        {"shop_rows.replaced-k3x9q2mw": "$copy", "shop_": "store_"},
+        setup=_FIND_COPY,
+        output="none",
+    ),
+    Step("skep exec db cat /data/row"),
+)
+
 
 @dataclass(frozen=True)
 class Chapter:
@@ -308,6 +379,7 @@ CHAPTERS: Mapping[str, Chapter] = {
     "0.3.0-remote": Chapter("0.3.0", remote.STEPS, has_tls=True, has_registry=True),
     "0.3.0-setup": Chapter("0.3.0", setup.STEPS, has_registry=True, ends_anew=True),
     "0.4.0": Chapter("0.4.0", _FOURTH),
+    "0.5.0": Chapter("0.5.0", _FIFTH),
 }
 
 _NO_COMMANDS = "a drawing, output or settings"
@@ -359,5 +431,5 @@ LEFT_OUT: Mapping[str, Mapping[str, Sequence[str | BlockKey]]] = {
 }  # fmt: skip
 """By reason, the blocks that no step runs. A page stands for all of its other blocks.
 
-Release 0.4.0 has no entry: its chapter runs only a part of its guides.
+Releases from 0.4.0 have no entry: their chapters run only a part of their guides.
 """

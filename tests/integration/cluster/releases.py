@@ -20,11 +20,13 @@ FIRST_RELEASE = "a8080a0"
 SECOND_RELEASE = "8131e9b"
 THIRD_RELEASE = "f1612842"
 FOURTH_RELEASE = "6e62e7b70"
+FIFTH_RELEASE = "834e5ac34"
 RELEASES = {
     "0.1.0": FIRST_RELEASE,
     "0.2.0": SECOND_RELEASE,
     "0.3.0": THIRD_RELEASE,
     "0.4.0": FOURTH_RELEASE,
+    "0.5.0": FIFTH_RELEASE,
 }
 OFFLINE_PIP = {"PIP_NO_DEPS": "1", "PIP_NO_INDEX": "1", "PIP_NO_BUILD_ISOLATION": "0"}
 """Makes pip install only Skep, with the setuptools that is there (0 turns the isolation off)."""

@@ -9,13 +9,14 @@ from pathlib import Path
 from typing import Any
 
 from skep.api.formats import CLUSTER_SCHEMA
-from tests.formats import fourth_release, second_release, third_release
+from tests.formats import fifth_release, fourth_release, second_release, third_release
 from tests.formats.first_release import ARCHIVE, STABLE_FIELDS, archive_hosts, inspect_all
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
+from tests.manual import shell
 from tests.support.docker_plugins import needs_plugins
 from tests.support.waiting import wait_until
 
@@ -178,12 +179,46 @@ def test_data_of_the_fourth_release_opens_with_its_level_and_the_defaults_of_its
         assert defaults == ["0.4.0", "0.5.0"]
         # The release's own command works at a level that it cannot decode, also through the leader.
         for host in hosts:
-            assert _run_fourth_release(host, "compatibility", "show", "-q") == "0.4.0\n"
+            assert _run_release("0.4.0", host, "compatibility", "show", "-q") == "0.4.0\n"
             file = str(first.root / "compose.yaml")
             plan = ("stack", "plan", "--resolve-image=never", "-c", file, "new")
-            assert "new_db" in _run_fourth_release(host, *plan)
+            assert "new_db" in _run_release("0.4.0", host, *plan)
 
 
-def _run_fourth_release(host: UpgradableHost, *args: str) -> str:
+def test_data_of_the_fifth_release_opens_with_environments_sealed_secrets_and_backups() -> None:
+    with archive_hosts(UpgradableHost, fifth_release.NAME) as hosts:
+        first = hosts[0]
+        open_archive(hosts, fifth_release.ARCHIVE)
+        wait_until(lambda: first.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, "the schema")
+
+        check_objects(first, except_service="paused")
+        before = json.loads((first.root / "routes.json").read_text())
+        for route, response in fifth_release.read_routes(first).items():
+            assert is_subset(without_empty(before[route]), without_empty(response)), route
+        assert [host.get("/skep/compatibility")["Level"] for host in hosts] == ["0.5.0"] * 3
+        files = read_in_task(first, "wiki-live_app", "/run/secrets/key", "/pages/first")
+        assert files == "sealed value" * 2
+        assert fifth_release.find_standby_copy(first)
+        revoked = shell.run(first, "printf 'first value' | skep secret rotate leaked -", 1)
+        assert "revoked" in revoked
+        first.skep("volume", "restore", "wiki-live_pages", "--as=copy_pages", "--node=host0")
+        theme = Path(first.get("/volumes/copy_theme")["Mountpoint"], "name")
+        assert theme.read_text() == "dark\n"
+
+        first.skep("compatibility", "set", "0.6.0")
+        stacks = ("wiki-live", "new")
+        defaults = [first.get(f"/stacks/{name}/settings")["Defaults"] for name in stacks]
+        assert defaults == ["0.5.0", "0.6.0"]
+        # The release's own command works at a level that it cannot decode, also through the leader.
+        for host in hosts:
+            assert _run_release("0.5.0", host, "compatibility", "show", "-q") == "0.5.0\n"
+            plan = ("plan", "--resolve-image=never", "-c")
+            new = (*plan, str(first.root / "compose.yaml"), "--stack=new")
+            assert "new_db" in _run_release("0.5.0", host, *new)
+        sealed = (*plan, str(first.root / fifth_release.PROJECT_FILE), "--env=live")
+        assert "no changes" in _run_release("0.5.0", first, *sealed)
+
+
+def _run_release(version: str, host: UpgradableHost, *args: str) -> str:
     command = [sys.executable, "-m", "agent", *args, "-H", host.url]
-    return subprocess.check_output(command, cwd=cache_release("0.4.0"), text=True)
+    return subprocess.check_output(command, cwd=cache_release(version), text=True)

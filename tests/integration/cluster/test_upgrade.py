@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import add_tls_ports, apply_policy, call_as_root, log_in
@@ -209,7 +210,9 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         assert _update_state(first) == "paused"
         assert "level is 0.2.0" in shell.run(first, example("upgrade.md", "set"))
         assert _update_state(first) == "updating"
-        wait_until(lambda: {_node_level(host) for host in hosts} == {"0.6.0"}, "the nodes' levels")
+        wait_until(
+            lambda: {_node_level(host) for host in hosts} == {NEWEST_LEVEL}, "the nodes' levels"
+        )
         apply_policy(first, AccessPolicy())  # the rollout and the rotation end under a policy
         wait_until(lambda: "administrator" in leader.skep("auth", "whoami"), "the policy", 60)
         first.skep("rollout", "promote", "web")
@@ -356,9 +359,12 @@ def test_access_policy_reaches_a_worker_of_the_second_release_at_its_upgrade(
 
 
 @pytest.mark.timeout(600)  # four restarts of daemons, each waited for
-def test_cluster_of_the_fourth_release_deploys_while_its_managers_are_mixed(tmp_path: Path) -> None:
-    """One manager returns to 0.4.0 after a deploy through this version."""
-    release = cache_release("0.4.0")
+@pytest.mark.parametrize(("version", "schema"), [("0.4.0", 4), ("0.5.0", 5)])
+def test_cluster_deploys_while_its_managers_are_mixed(
+    version: str, schema: int, tmp_path: Path
+) -> None:
+    """One manager returns to its release after a deploy through this version."""
+    release = cache_release(version)
     file = tmp_path / "app.yml"
     file.write_text(
         "services: {app: {image: busybox, command: [sleep, 1d], stop_signal: SIGKILL,"
@@ -371,11 +377,17 @@ def test_cluster_of_the_fourth_release_deploys_while_its_managers_are_mixed(tmp_
         first, second = hosts
 
         def change(host: UpgradableHost, program: Path | None) -> None:
-            assert _schema(first) == 4
+            assert _schema(first) == schema
             host.change_release(program)
             wait_until_settled(hosts, managers=2)
 
         change(second, None)
+        # The older manager could not decode the new level, or a stack with it as its defaults.
+        for command in (
+            f"skep compatibility set {NEWEST_LEVEL}",
+            f"{deploy} --defaults {NEWEST_LEVEL}",
+        ):
+            assert "need a newer version of Skep" in shell.run(second, command, exit_code=1)
         shell.run(second, deploy)
         before = container_ids(hosts)
         for host, program in ((second, release), (second, None), (first, None)):
@@ -385,4 +397,4 @@ def test_cluster_of_the_fourth_release_deploys_while_its_managers_are_mixed(tmp_
         assert "has no changes" in shell.run(first, deploy)
         assert all(before)
         assert container_ids(hosts) == before
-        assert first.skep("compatibility", "show", "-q") == "0.4.0\n"
+        assert first.skep("compatibility", "show", "-q") == f"{version}\n"

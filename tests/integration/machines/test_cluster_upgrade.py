@@ -167,7 +167,7 @@ def test_upgrade_of_locked_managers_on_two_systems_stops_at_a_broken_node_and_re
         check_upgraded(fleet, spec)
 
 
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0"])
 def test_upgrade_builds_the_package_in_the_clone(version):
     with old_cluster(version, "debian12", "debian12", "debian12", managers=2) as fleet:
         spec = get_swarm_spec(fleet.servers[0])

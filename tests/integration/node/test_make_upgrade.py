@@ -164,7 +164,7 @@ def test_container_keeps_running_through_an_upgrade_from_each_release(
     assert host.docker(*state).stdout == before
 
 
-@pytest.mark.parametrize("clone", ["0.2.0", "0.3.0", "0.4.0"], indirect=True)
+@pytest.mark.parametrize("clone", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"], indirect=True)
 @pytest.mark.timeout(600)
 def test_script_of_a_release_upgrades_to_this_version_and_this_one_goes_back(clone: Clone) -> None:
     def list_versions() -> set[str]:
