@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from datetime import datetime
+from datetime import UTC, datetime
 from functools import partial
 
 from fastapi import FastAPI
@@ -60,9 +60,9 @@ from manager.server.unlock_key_client import announce_unlock_key
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
-from manager.state.cluster_clock import ClusterClock
 from manager.state.directory import HISTORY_DIRECTORY, StateDirectory
 from manager.state.objects.node import Node
+from manager.state.replicated_store import ReplicatedStore
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.tasks.index_cache import TaskIndexCache
 from manager.trust.image_verifier import RegistryImageVerifier
@@ -156,16 +156,15 @@ async def open_manager(
     try:
         credentials = await state.credentials()
         core = create_core(state, options, bootstrapped, credentials, adapters, auto_unlock, issuer)
-        issuer = LocalIssuer(partial(_read_signing_time, core.store.clock))
+        issuer = LocalIssuer(partial(_read_signing_time, core.store))
         return _wire(core, state, bootstrapped, issuer, access, auto_unlock)
     except BaseException:
         await bootstrapped.log.storage.close()
         raise
 
 
-def _read_signing_time(clock: ClusterClock) -> datetime:
-    clock.check_may_sign()
-    return read_datetime(clock)
+def _read_signing_time(store: ReplicatedStore) -> datetime:
+    return datetime.fromtimestamp(store.clock.read_signing_time_ns(store.view()) / 1e9, UTC)
 
 
 def _wire(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final, Never
 
 import structlog
@@ -11,6 +12,8 @@ from agent.executor.task_storage import TaskRecordStore
 from agent.link.link import Link
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import PauseRequest
+from skep.api.behavior_changes.v0_5 import SLOW_DISKS
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
 from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, NodeProblem
 from skep.process.clock import Clock
@@ -22,7 +25,7 @@ log = structlog.get_logger(__name__)
 
 _STEP_S: Final = 0.5
 _OVERDUE_S: Final = 5.0
-_ADVICE: Final = "the node takes no new tasks: see `dmesg` there, and check the device"
+_ADVICE: Final = "see `dmesg` there, and check the device"
 
 
 class DiskFailureMonitor:
@@ -31,7 +34,10 @@ class DiskFailureMonitor:
     `error_message` describes the fault, and is "" while the disks work.
     """
 
-    def __init__(self, records: TaskRecordStore, clock: Clock) -> None:
+    def __init__(
+        self, records: TaskRecordStore, clock: Clock, get_level: Callable[[], CompatibilityLevel]
+    ) -> None:
+        self._get_level = get_level
         self._records = records
         self._clock = clock
         self._check_requested = asyncio.Event()
@@ -111,7 +117,11 @@ class DiskFailureMonitor:
 
     def _report(self, reason: str, state: str) -> None:
         fault = f"the disk of {self._records.probed_directory} {state}"
-        self._set_fault(fault, [NodeProblem(reason=reason, message=f"{fault}, so {_ADVICE}")])
+        if reason == DISK_HUNG and SLOW_DISKS.is_disabled_at(self._get_level()):
+            self._problems = [NodeProblem(reason=reason, message=f"{fault}: {_ADVICE}")]
+            return
+        message = f"{fault}, so the node takes no new tasks: {_ADVICE}"
+        self._set_fault(fault, [NodeProblem(reason=reason, message=message)])
 
     def _set_fault(self, fault: str, problems: list[NodeProblem]) -> None:
         message = fault and f"this node takes no new tasks: {fault}"

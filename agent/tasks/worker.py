@@ -123,7 +123,7 @@ class TaskWorker:
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
         self._has_assignments = self._has_caught_up = False
-        self._disk = DiskFailureMonitor(env.records, env.clock)
+        self._disk = DiskFailureMonitor(env.records, env.clock, env.get_compatibility_level)
         # Tasks and networks not yet persisted, because the session was lost or the disk failed.
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()

@@ -40,8 +40,8 @@ class ApiPorts:
     async def sign(self, node_id: str, session_id: str, csr: bytes) -> SignedCertificate:
         """Sign a node's certificate. Errors: NoSession, and those of `issue_certificate`."""
         self._sessions.attach(node_id, session_id)
-        self._store.clock.check_may_sign()
-        return await issue_certificate(self._store, node_id, csr)
+        now_ns = self._store.clock.read_signing_time_ns(self._store.view())
+        return await issue_certificate(self._store, node_id, csr, now_ns)
 
     def record(self, node_id: str, session_id: str, report: ApiPortReport | None) -> None:
         """Replace a node's report; None means that its port is closed. Errors: NoSession."""
@@ -80,7 +80,9 @@ def inspect_ports(env: ApiPortEnv) -> ApiPortStatus:
     return build_status(env.store.view(), ports.reports, env.rights)
 
 
-async def issue_certificate(store: Store, node_id: str, csr: bytes) -> SignedCertificate:
+async def issue_certificate(
+    store: Store, node_id: str, csr: bytes, now_ns: int
+) -> SignedCertificate:
     """Sign a certificate for the key in a CSR. The first call creates the CAs.
 
     Errors:  BadSigningRequest; Conflict if the node should serve no port, or has no usable name.
@@ -103,7 +105,7 @@ async def issue_certificate(store: Store, node_id: str, csr: bytes) -> SignedCer
         )
     authority = authorities.managers if order.is_manager else authorities.workers
     return SignedCertificate(
-        certificate=sign_server_certificate(authority, key, node_id, names, store.now_ns()),
+        certificate=sign_server_certificate(authority, key, node_id, names, now_ns),
         authority=authority.certificate,
         revision=order.revision,
         is_manager=order.is_manager,

@@ -24,7 +24,9 @@ from manager.loops.term import Term
 from manager.raft.leadership import Leadership
 from manager.raft.member_status import StatusSource
 from manager.state.core.leader_time import MAX_SKEW_NS, TOLERANCE_NS
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.behavior_changes.v0_5 import WRONG_LEADER_CLOCKS
 from skep.api.errors import Unavailable
 from skep.process.notifier import Notifier
 from skep.process.supervisor import Loop
@@ -78,6 +80,7 @@ class TimeKeeper:
         # Whether the time rests on more than the reading of this machine's clock at the start.
         self._is_confirmed = False
         self._has_led = False
+        self._may_use_calendar = False
         self._saved_epoch_ns = 0
         self._pending_step_ns: int | None = None
 
@@ -142,8 +145,8 @@ class TimeKeeper:
         return term
 
     async def _run_while_trusted(self, loop: Loop) -> None:
-        await self._changed.wait_for(lambda: self._clock.is_trusted)
-        await wait_first(loop(), self._changed.wait_for(lambda: not self._clock.is_trusted))
+        await self._changed.wait_for(lambda: self._may_use_calendar)
+        await wait_first(loop(), self._changed.wait_for(lambda: not self._may_use_calendar))
 
     async def _watch_clocks(self, term: Term, started_s: float) -> Never:
         clock, checked_schema = self._clock, 0
@@ -197,9 +200,10 @@ class TimeKeeper:
         if clock.now_s() - started_s >= verdict.confirm_after_s:
             self._is_confirmed = True
             clock.step(0)
-        is_trusted = self._is_confirmed and not verdict.is_disputed
-        if is_trusted != clock.is_trusted:
-            clock.is_trusted = is_trusted
+        is_trusted = clock.is_trusted = self._is_confirmed and not verdict.is_disputed
+        may_use_calendar = is_trusted or self._ignores_doubts
+        if may_use_calendar != self._may_use_calendar:
+            self._may_use_calendar = may_use_calendar
             self._changed.notify()
         is_contradicted = verdict.confirm_after_s == UNDECIDED_S and not is_trusted
         self._set_problem(
@@ -207,15 +211,20 @@ class TimeKeeper:
         )
         return verdict
 
+    @property
+    def _ignores_doubts(self) -> bool:
+        """Whether the level lets the leader sign and run its schedules at a doubtful time."""
+        return is_change_disabled(self._store.view(), WRONG_LEADER_CLOCKS)
+
     def _describe_problem(self) -> str:
         clock = self._clock
         cause = "differs from those of the other nodes"
         if abs(offset_ns := clock.wall_offset_ns) > TOLERANCE_NS:
             cause = f"is {'ahead of' if offset_ns > 0 else 'behind'} the cluster's time"
         effect = "certificates and tokens may be refused"
-        if not clock.may_sign:
+        if not (clock.may_sign or self._ignores_doubts):
             effect = "it signs no certificates or identity tokens"
-        if not clock.is_trusted:
+        if not self._may_use_calendar:
             effect += ", and starts no scheduled jobs or backups"
         return (
             f"it is the leader, and its clock {cause}, so {effect}: synchronize the clocks, as "

@@ -33,7 +33,7 @@ from manager.state.queries.node_status import (
     may_get_traffic,
 )
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.behavior_changes.v0_5 import STAND_INS
+from skep.api.behavior_changes.v0_5 import PLANNED_RESTARTS, STAND_INS
 from skep.api.types.nodes import NodeState
 from skep.process.clock import Clock
 
@@ -120,13 +120,19 @@ class FailureDetector:
                 now_s,
                 is_behind=self._meter.is_behind,
                 is_congested=self._meter.is_congested,
-                may_serve=lambda id_: self._absent.may_serve(id_, self.table.grace_period_s),
+                may_serve=self._may_restart_slowly,
             )
             await self._evict(expired)
             self._absent.start_probes(self._list_nodes_to_probe(), group)
             await self._mark_absent_nodes()
             await self._mark_silent_nodes()
             await self._sleep()
+
+    def _may_restart_slowly(self, node_id: str) -> bool:
+        """Return whether a node that has announced its restart outlasts the heartbeat timeout."""
+        if is_change_disabled(self._store.view(), PLANNED_RESTARTS):
+            return False
+        return self._absent.may_serve(node_id, self.table.grace_period_s)
 
     def _list_nodes_to_probe(self) -> dict[str, float]:
         """Map each unresponsive node whose tasks still get traffic to the time it became absent."""

@@ -71,10 +71,10 @@ async def issue_token(
 
     Errors:  FeatureUnavailable, NotLeader, ClockInDoubt.
     """
-    store.clock.check_may_sign()
+    now_ns = store.clock.read_signing_time_ns(store.view())
     key = key or await ensure_active_key(store)
     cluster = get_cluster(store.view().clusters)
-    claims = build_claims(cluster, request, store.now_ns(), new_object_id())
+    claims = build_claims(cluster, request, now_ns, new_object_id())
     return await asyncio.to_thread(_sign_claims, key, claims)
 
 

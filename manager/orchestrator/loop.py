@@ -152,8 +152,12 @@ class OrchestrateLoop:
             case AccessSettings():  # a scope's set of nodes may have changed
                 self._enqueue(self._node_dependent_ids)
             case Cluster() as cluster:
-                policy = REBALANCE.read(cluster.spec.Labels)
-                if event.old is None or REBALANCE.read(event.old.spec.Labels) != policy:
+                old, policy = event.old, REBALANCE.read(cluster.spec.Labels)
+                if (
+                    old is None
+                    or REBALANCE.read(old.spec.Labels) != policy
+                    or old.compatibility_level != cluster.compatibility_level
+                ):
                     self.resync(self._store.view())
 
     async def reconcile(self) -> float:

@@ -20,6 +20,7 @@ from manager.secrets.core.variables import (
     differs_only_in_settings,
     join_variable_names,
     list_changed_variables,
+    list_reverted_credentials,
 )
 from manager.secrets.core.versions import find_superseded_version, list_reverted_variables
 from manager.secrets.sources import find_source
@@ -36,7 +37,7 @@ from manager.state.objects.stack import (
     StackRevision,
     StackSnapshot,
 )
-from manager.state.queries.compatibility import suggest_defaults_flag
+from manager.state.queries.compatibility import is_change_disabled, suggest_defaults_flag
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.secret_versions import (
     find_newest_versions,
@@ -48,7 +49,7 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.queries.stacks import list_services
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
-from skep.api.behavior_changes.v0_5 import ENV_SECRET_SETTINGS
+from skep.api.behavior_changes.v0_5 import ENV_SECRET_SETTINGS, STALE_VARIABLES
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
@@ -282,6 +283,19 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretS
             names = [name for name in names if name in changed]
     if names:
         reject_revoked_data(tx, changeset.stack, data)  # no flag brings such a value back
+    keeps_old_rule = is_change_disabled(tx, STALE_VARIABLES) and not changeset.defaults.includes(
+        STALE_VARIABLES
+    )
+    if names and not form and keeps_old_rule:
+        certain = list_reverted_credentials(older, current, data)
+        if guessed := [name for name in names if name not in certain]:
+            changeset.warnings.append(
+                f"secret {spec.Name} returns to values that were replaced "
+                f"({join_variable_names(guessed)}): if they are credentials, put the present "
+                "values into the file"
+            )
+        names = [name for name in names if name in certain]
+    if names:
         remedy = _SEALED_REMEDY if form else "put the present values into the file"
         raise Conflict(
             f"its file has values that a rotation has replaced ({join_variable_names(names)}): "

@@ -44,12 +44,13 @@ from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import find_latest, list_revisions, list_services
 from manager.state.queries.volume_ids import VolumeID
 from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.behavior_changes.v0_5 import HURRIED_ROLLBACKS
+from skep.api.behavior_changes.v0_5 import EQUAL_REVISIONS, HURRIED_ROLLBACKS
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.hazards import HazardKind, describe_stop, list_unaccepted
 from skep.api.types.stacks import (
@@ -65,6 +66,10 @@ from skep.api.types.stacks import (
 _ONLY_SECRETS_WARNING: Final = (
     "nothing is rolled back: revision {number} differs only in secrets, which keep their values. "
     "Add --restore-secrets to restore them, or choose an earlier revision with --to"
+)
+_EQUAL_REVISION_WARNING: Final = (
+    "nothing is rolled back: revision {number} equals the current one. Choose an earlier revision "
+    "with --to"
 )
 
 
@@ -184,7 +189,7 @@ def _apply_revision(
     request: StackRollbackRequest,
     images: StackImages,
 ) -> None:
-    """Write the objects of a revision, and warn if it differs only in secrets that are kept."""
+    """Write the objects of a revision, and warn if that changes nothing."""
     tx, has_no_flag = changeset.tx, request.RestoreSecrets is None
     unproven = [*iter_unproven_versions(tx, changeset.stack)] if has_no_flag else []
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
@@ -198,6 +203,8 @@ def _apply_revision(
         changeset.warnings.append(_ONLY_SECRETS_WARNING.format(number=target.number))
         if keeps_values and has_no_flag:
             changeset.hazards += iter_failed_release_hazards(tx, changeset.stack)
+    elif not (has_effect or request.Revision) and is_change_disabled(tx, EQUAL_REVISIONS):
+        changeset.warnings.append(_EQUAL_REVISION_WARNING.format(number=target.number))
 
 
 def _simulate_abort(
@@ -288,6 +295,9 @@ def _find_rollback_target(
     deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
     is_current = revisions[-1] is find_matching_revision(tx, stack, current)
     earlier = list_predecessors(deployed) if is_current else deployed
+    if is_current and not is_change_disabled(tx, EQUAL_REVISIONS):
+        # A rollback would never get past a revision that equals the current one.
+        earlier = [revision for revision in earlier if revision.snapshot != deployed[-1].snapshot]
     candidates = [r for r in deployed if r.number == number] if number else earlier
     if not candidates:
         wanted = f"revision {number}" if number else "earlier revision"

@@ -8,6 +8,9 @@ from threading import RLock
 from typing import Final
 
 from manager.state.core.leader_time import MAX_SKEW_NS, LeaderTime
+from manager.state.core.query import View
+from manager.state.queries.compatibility import is_change_disabled
+from skep.api.behavior_changes.v0_5 import WRONG_LEADER_CLOCKS
 from skep.api.errors import Unavailable
 
 _READING_PERIODS: Final = 3
@@ -108,10 +111,13 @@ class ClusterClock:
         """Whether the time is trusted, and this machine's clock is close to it."""
         return self.is_trusted and abs(self.wall_offset_ns) <= MAX_SKEW_NS
 
-    def check_may_sign(self) -> None:
-        """Refuse to put a doubtful time into a certificate or token. Errors: ClockInDoubt."""
-        if not self.may_sign:
-            raise ClockInDoubt
+    def read_signing_time_ns(self, view: View) -> int:
+        """Return the time for a certificate or token. Errors: ClockInDoubt."""
+        if self.may_sign:
+            return self.now_ns()
+        if is_change_disabled(view, WRONG_LEADER_CLOCKS):
+            return self.wall_ns()
+        raise ClockInDoubt
 
     def _read_clocks(self) -> tuple[int, int]:
         wall_ns = self.wall_ns()

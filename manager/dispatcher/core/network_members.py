@@ -127,7 +127,7 @@ def build_overlay_service(
     # A group's target port moves with its primary.
     serving = [view.tasks.require(group.primary_id)] if group and group.primary_id else tasks
     serving, former = select_targets(
-        service, serving, is_ingress=is_ingress, has_rollout=has_rollout
+        view, service, serving, is_ingress=is_ingress, has_rollout=has_rollout
     )
     tasks = tasks if group else serving
     targets = compute_target_weights(view, service, tasks)

@@ -287,7 +287,7 @@ def _record_port_move(view: View, feed: Feed, service_id: str, targets: list[Tas
 
 def _has_former_ports(view: View, service_id: str, tasks: Iterable[Task]) -> bool:
     service = view.services.get(service_id)
-    return service is not None and any(find_former_ports(service, task) for task in tasks)
+    return service is not None and any(find_former_ports(view, service, task) for task in tasks)
 
 
 def _has_healthy_target(

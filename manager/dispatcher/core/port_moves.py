@@ -10,8 +10,12 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.readiness import is_exempt
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.behavior_changes.v0_5 import CHANGED_TARGET_PORTS
 from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.services import READINESS, ReadinessMode
@@ -19,12 +23,16 @@ from skep.api.readiness import map_targets
 from skep.api.types.overlay import OverlayService
 
 
-def find_former_ports(service: Service, task: Task, *, is_ingress: bool = True) -> dict[int, int]:
+def find_former_ports(
+    view: View | Transaction, service: Service, task: Task, *, is_ingress: bool = True
+) -> dict[int, int]:
     """Map each changed target port that a task lacks to the port on which it serves instead."""
     labels, report = service.spec.Labels, task.status.Readiness
     if task.spec_version == service.spec_version and task.endpoint.Ports == service.endpoint.Ports:
         return {}  # after a rollback, the version is restored before the endpoint
     if READINESS.read(labels) is ReadinessMode.OFF:
+        return {}
+    if is_exempt(view, service.spec, CHANGED_TARGET_PORTS):
         return {}
     routed, moves = HTTP_TARGET_PORT.read(labels), []
     if is_ingress and task.endpoint.Ports != service.endpoint.Ports:
@@ -53,13 +61,15 @@ def find_former_ports(service: Service, task: Task, *, is_ingress: bool = True) 
 
 
 def select_targets(
-    service: Service, tasks: Sequence[Task], *, is_ingress: bool, has_rollout: bool
+    view: View, service: Service, tasks: Sequence[Task], *, is_ingress: bool, has_rollout: bool
 ) -> tuple[list[Task], dict[int, int]]:
     """Return the tasks that get traffic, and the former ports if these tasks need them.
 
     In a rollout, the stable tasks keep the traffic, or the canary would get more than its share.
     """
-    moves = [(task, find_former_ports(service, task, is_ingress=is_ingress)) for task in tasks]
+    moves = [
+        (task, find_former_ports(view, service, task, is_ingress=is_ingress)) for task in tasks
+    ]
     moved = [task for task, ports in moves if not ports]
     former = next((ports for _, ports in moves if ports), {})
     if not former or (2 * len(moved) >= len(tasks) and not has_rollout):

@@ -25,8 +25,9 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name, is_down_but_serving, is_up
-from manager.state.queries.stacks import find_latest
+from manager.state.queries.stacks import find_latest, keeps_old_behavior
 from manager.state.queries.task_groups import group_tasks, select_tasks
+from skep.api.behavior_changes.v0_5 import EXCLUSIVE_JOBS
 from skep.api.labels.table.services import DEPENDS_ON, Condition, OverlapPolicy
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
@@ -36,6 +37,8 @@ from skep.api.types.tasks import TaskState
 def is_exclusive_job(view: View | Transaction, service: Service) -> bool:
     """Return whether a service is a job whose attempts must not overlap."""
     if service.job is None or service.spec.Mode.ReplicatedJob is None:
+        return False
+    if keeps_old_behavior(view, service.spec, EXCLUSIVE_JOBS):
         return False
     if (schedule := find_schedule(service)) is not None:
         return schedule.overlap is not OverlapPolicy.REPLACE

@@ -31,16 +31,16 @@ from manager.orchestrator.core.defaults import DEFAULT_UPDATE, update_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.same_image import runs_same_application
+from manager.orchestrator.core.same_image import has_same_repository, runs_same_application
 from manager.scheduler.core.requirements import host_ports
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_cluster_mounts, list_mounts
-from manager.state.queries.stacks import has_stack_default, list_services
+from manager.state.queries.stacks import has_stack_default, keeps_old_behavior, list_services
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
-from skep.api.behavior_changes.v0_5 import CLIENTS_THROUGH_JOBS
+from skep.api.behavior_changes.v0_5 import CLIENTS_THROUGH_JOBS, GUESSES_ABOUT_BUILDS
 from skep.api.behavior_changes.v0_5_data import SECOND_DATABASE_SERVERS
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import declares_database, is_database
@@ -313,13 +313,19 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
         HTTP_TARGET_PORT.is_set(spec.Labels) or (receives_traffic(spec) and _is_client(view, spec))
     ):
         return set()
+
+    def is_same_application(other: Service) -> bool:
+        if keeps_old_behavior(view, spec, GUESSES_ABOUT_BUILDS):
+            return has_same_repository(spec, other.spec)
+        return runs_same_application(view, service, other)
+
     return {
         mount.Source
         for other in list_services(view, spec.Labels.get(NAMESPACE_LABEL, ""))
         if other.id != service.id
         and other.job is None
         and list_mounts(other.spec.TaskTemplate)
-        and runs_same_application(view, service, other)
+        and is_same_application(other)
         and all(target.id != service.id for target in _list_dependencies(view, other.spec))
         for mount in list_mounts(other.spec.TaskTemplate)
         if mount.Source and "{{" not in mount.Source and _may_share_data(mount)

@@ -15,12 +15,14 @@ from msgspec.structs import replace
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.stacks import find_latest
-from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS
+from manager.state.queries.stacks import find_latest, keeps_old_behavior
+from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS, UNREACHABLE_TASKS
 from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
 from skep.api.readiness import list_client_ports, list_routed_ports, map_targets
@@ -52,6 +54,8 @@ def choose_check(view: View, service: Service, *, has_rollout: bool) -> Readines
     is_declared = READINESS.is_set(spec.Labels)
     if not (revision or starts_first or is_declared or list_routed_ports(spec.Labels)):
         return None
+    if is_exempt(view, spec, UNREACHABLE_TASKS):
+        return None
     is_strict = is_declared or bool(revision and revision.defaults.includes(READINESS_REQUESTS))
     return ReadinessCheck(
         timeout_s=max(DEFAULT_DEADLINE_NS, revision.deadline_ns if revision else 0) // SECOND_NS,
@@ -60,6 +64,11 @@ def choose_check(view: View, service: Service, *, has_rollout: bool) -> Readines
         needs_all_ports=is_strict and not has_rollback_status(service),
         closed_wait_s=None if is_strict else _choose_closed_wait_s(view, service, revision),
     )
+
+
+def is_exempt(view: View | Transaction, spec: ServiceSpec, change: BehaviorChange) -> bool:
+    """Return whether an older level spares a service a check. `skep.readiness` asks for all."""
+    return not READINESS.is_set(spec.Labels) and keeps_old_behavior(view, spec, change)
 
 
 def _choose_closed_wait_s(view: View, service: Service, revision: StackRevision | None) -> int:

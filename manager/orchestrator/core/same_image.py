@@ -21,6 +21,12 @@ def has_same_image(first: ServiceSpec, second: ServiceSpec) -> bool:
     return not identities.isdisjoint(_list_identities(second.TaskTemplate, second.Labels))
 
 
+def has_same_repository(first: ServiceSpec, second: ServiceSpec) -> bool:
+    """Return whether two specs' images differ at most in their tags and digests."""
+    first_image, second_image = (_get_image(spec.TaskTemplate) for spec in (first, second))
+    return _get_repository(first_image) == _get_repository(second_image)
+
+
 def runs_same_application(view: View | Transaction, first: Service, second: Service) -> bool:
     """Return whether two services have the same image, or had it before one was updated."""
     return (
@@ -40,10 +46,18 @@ def _has_run_image(view: View | Transaction, service: Service, spec: ServiceSpec
 
 
 def _list_identities(template: TaskSpec, labels: Mapping[str, str]) -> set[str]:
-    image = template.ContainerSpec.Image if template.ContainerSpec else ""
-    reference, _, digest = image.partition("@")
-    path, _, name = get_program_image(reference, labels).rpartition("/")
+    reference, _, digest = _get_image(template).partition("@")
+    repository = _get_repository(get_program_image(reference, labels))
     # Without the cache, a second build of one source has another digest.
     label = BUILT_FROM.read(labels)
     source = label.partition(":")[0] if is_built_from(label, digest) else ""
-    return {f"{path}/{name.partition(':')[0]}", digest, source} - {"", UNKNOWN_SOURCE}
+    return {repository, digest, source} - {"", UNKNOWN_SOURCE}
+
+
+def _get_image(template: TaskSpec) -> str:
+    return template.ContainerSpec.Image if template.ContainerSpec else ""
+
+
+def _get_repository(image: str) -> str:
+    path, _, name = image.partition("@")[0].rpartition("/")
+    return f"{path}/{name.partition(':')[0]}"

@@ -23,7 +23,9 @@ from manager.state.core.tables import ROLLOUTS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.queries.rollouts import has_undecided_connections
+from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.behavior_changes.v0_5 import UNDECIDED_CHECKS
 from skep.api.errors import Unavailable
 from skep.process.clock import Clock
 
@@ -114,6 +116,8 @@ class ConnectionAnalysisLoop:
         if window is None or window.since_ns != rollout.since_ns:
             return
         verdict = window.evaluate(rollout.analysis, self._reports, task_groups, now_ns)
+        if keeps_old_behavior(view, view.services.require(service_id).spec, UNDECIDED_CHECKS):
+            window.is_undecided = False
         self._check_results.record(rollout, window.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         self._reports.undecided[service_id] = window.is_undecided

@@ -7,16 +7,18 @@ Comparisons return only variable names, never values.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from manager.orchestrator.core.database_passwords import list_password_variables
 from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
 from manager.state.queries.variables import read_variables
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.credential_values import is_setting, list_credentials
 from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
 from skep.api.errors import InvalidArgument
+from skep.api.field_changes import is_credential_name
 from skep.api.labels.secret_variables import (
     find_env_files,
     find_source,
@@ -38,6 +40,7 @@ _MAX_LISTED_TARGETS: Final = 10
 # parse as a variable name.
 _CONVENTIONAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
 _MAX_LISTED_NAMES: Final = 10
+_URL_WITH_PASSWORD: Final = re.compile(r"://[^:/@\s]{0,200}:[^@\s]{1,500}@")
 
 
 def check_variable_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
@@ -163,6 +166,19 @@ def list_changed_variables(old: bytes, new: bytes) -> list[str]:
     """Return the names of the variables that are added, removed or changed."""
     before, after = parse_or_empty(old), parse_or_empty(new)
     return sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
+
+
+def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: bytes) -> list[str]:
+    """Return the variables with a credential's name, or a URL's password, that `new` reverts."""
+    present = parse_or_empty(current.spec.Data)
+    earlier = (v for v in versions if v.meta.created_ns < current.meta.created_ns)
+    items = {item for version in earlier for item in parse_or_empty(version.spec.Data).items()}
+    return [
+        name
+        for name, value in parse_or_empty(new).items() & items
+        if present.get(name, value) != value
+        and (is_credential_name(name) or _URL_WITH_PASSWORD.search(value))
+    ]
 
 
 def differs_only_in_settings(old: bytes, new: bytes) -> bool:

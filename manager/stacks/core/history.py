@@ -120,7 +120,6 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
 
     A rollback counts as the revision that it restored, so a second rollback goes further back.
     With the 0.3.0 defaults, a second rollback undoes the first, as scripts for 0.3.0 expect.
-    A revision that equals the current one is left out, since a rollback would never get past it.
     """
     current = deployed[-1]
     number = current.number
@@ -129,7 +128,7 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
             restored = revision.summary.removeprefix(ROLLBACK_SUMMARY)
             if revision.number == number and restored.isdecimal():
                 number = int(restored)
-    return [r for r in deployed if r.number < number and r.snapshot != current.snapshot]
+    return [revision for revision in deployed if revision.number < number]
 
 
 def iter_removals(tx: Transaction, revision: StackRevision) -> Iterator[StackChange]:

@@ -32,7 +32,8 @@ from manager.state.queries.secret_versions import (
     get_current_since_ns,
     get_original_name,
 )
-from manager.state.queries.stacks import find_latest
+from manager.state.queries.stacks import find_latest, keeps_old_behavior
+from skep.api.behavior_changes.v0_5 import EXCLUSIVE_JOBS
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.stacks import DeployState, StackDeployRequest
 from skep.api.types.tasks import TaskState
@@ -63,9 +64,10 @@ def is_running_job(view: View | Transaction, service: Service) -> bool:
     """Return whether a service is a job, other than a cron job, with a starting or running task."""
     if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return False
+    awaits_node = not keeps_old_behavior(view, service.spec, EXCLUSIVE_JOBS)
     return any(
         is_up(node := view.nodes.get(task.node_id))
-        or (is_down_but_serving(node) and task.desired_state is TaskState.COMPLETE)
+        or (awaits_node and is_down_but_serving(node) and task.desired_state is TaskState.COMPLETE)
         for task in filter(is_open_attempt, view.tasks.by(service=service.id))
     )
 

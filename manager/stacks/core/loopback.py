@@ -9,13 +9,14 @@ from typing import Final
 
 from msgspec import Struct
 
+from manager.orchestrator.core.readiness import is_exempt
 from manager.stacks.core.readiness import iter_port_faults
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS
+from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS, UNREACHABLE_NEW_SERVICES
 from skep.api.databases import is_database_server
 from skep.api.first_starts import FIRST_START_LABEL
 from skep.api.labels.table.services import READINESS
@@ -41,8 +42,8 @@ def find_loopback_fault(
         service.spec.Labels
     )
     # An existing service may work behind a proxy, and publish only a debugger's port.
-    is_exempt = not is_strict and service.spec.Name in revision.baseline.services
-    if is_exempt:
+    is_existing = not is_strict and service.spec.Name in revision.baseline.services
+    if is_existing or is_exempt(view, service.spec, UNREACHABLE_NEW_SERVICES):
         return None
     for task, port, fault in iter_port_faults(view, service, _listens_only_on_loopback):
         report = task.status.Readiness

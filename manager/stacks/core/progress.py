@@ -133,7 +133,7 @@ def _assess_service(
 
 def _has_relapsed(view: View | Transaction, revision: StackRevision, service: Service) -> bool:
     """Return whether a ready service must be assessed again. A rollout judges crashes itself."""
-    crashes = list_new_crashes(revision, service, list_failures(view, revision, service))
+    crashes = list_new_crashes(view, revision, service, list_failures(view, revision, service))
     # Each relapse restarts the deadline, so their number is limited.
     return any(
         t.ended_ns >= revision.progress_ns and t.attempt < MAX_CRASHES for t in crashes

@@ -16,8 +16,10 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import select_tasks
+from skep.api.behavior_changes.v0_5 import CRASHES_DURING_DEPLOYS
 from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
 from skep.api.readiness import describe_fault, list_client_ports
@@ -45,7 +47,7 @@ def find_readiness_failure(
         elif (
             report
             and is_target(task)
-            and (ports := find_former_ports(service, task, is_ingress=False))
+            and (ports := find_former_ports(view, service, task, is_ingress=False))
         ):
             fault = f"it {describe_fault(report, min(ports))}"
         else:
@@ -56,10 +58,12 @@ def find_readiness_failure(
 
 
 def list_new_crashes(
-    revision: StackRevision, service: Service, failures: Sequence[Task]
+    view: View | Transaction, revision: StackRevision, service: Service, failures: Sequence[Task]
 ) -> list[Task]:
     """Return the deploy's own tasks that have run and crashed, unless the old tasks did so too."""
     if service.job is not None or revision.state is DeployState.ROLLING_BACK:
+        return []
+    if not failures or keeps_old_behavior(view, service.spec, CRASHES_DURING_DEPLOYS):
         return []
     known_errors = revision.known_failures.get(service.spec.Name, ())
     return [
@@ -110,7 +114,7 @@ def iter_port_faults(
         states = [report.get_port(number) for number in ports if report.is_known(number)]
         # Many files publish optional ports, such as a debugger's.
         is_in_use = has_udp or any(port.State.is_open for port in states)
-        is_optional = is_in_use and not find_former_ports(service, task)
+        is_optional = is_in_use and not find_former_ports(view, service, task)
         for port in sorted(states, key=lambda p: is_in_use or p.State is not PortState.LOOPBACK):
             if (is_optional and port.State is PortState.CLOSED) or (
                 ignores_requests and port.State >= PortState.SILENT

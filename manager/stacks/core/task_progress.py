@@ -90,7 +90,7 @@ def assess_tasks(
         return replace(
             progress, state=ServiceState.FAILED, message=sanitize_line(fault), errors=errors
         )
-    crashes = list_new_crashes(revision, service, failures)
+    crashes = list_new_crashes(view, revision, service, failures)
     monitor_ends_ns = [
         get_ready_ns(task) + get_probation_ns(task, crashes) + policy.monitor_ns
         for task in started

@@ -12,7 +12,7 @@ from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
-from manager.state.queries.compatibility import get_level
+from manager.state.queries.compatibility import get_level, is_change_disabled
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.errors import NotFound
 from skep.api.types.services import ServiceSpec
@@ -48,6 +48,11 @@ def has_stack_default(view: View | Transaction, spec: ServiceSpec, change: Behav
     """Return whether a service belongs to a stack whose defaults include a change."""
     stack = spec.Labels.get(NAMESPACE_LABEL)
     return stack is not None and get_defaults(view, stack).includes(change)
+
+
+def keeps_old_behavior(view: View | Transaction, spec: ServiceSpec, change: BehaviorChange) -> bool:
+    """Return whether neither the level nor newer defaults of a service's stack include a change."""
+    return is_change_disabled(view, change) and not has_stack_default(view, spec, change)
 
 
 def delete_history_if_empty(tx: Transaction, stack: str) -> None:

@@ -124,7 +124,7 @@ HOST_PORT_DRAINS: Final = _corrected(
     "gets it after its stop delay, and once its pending connections are accepted",
     affects=services(drains_without_overlay),
 )
-EXCLUSIVE_JOBS: Final = _corrected(
+EXCLUSIVE_JOBS: Final = _gated(
     "a migration, a scheduled job or a run of `skep run JOB` whose node is down",
     "starts again elsewhere, although it may still run",
     "waits for the node's return or removal, and fails its deploy or command if the node does not "
@@ -137,7 +137,7 @@ NEW_SCHEDULES: Final = _corrected(
     "waits for the schedule's next time",
     affects=services(has_schedule),
 )
-PLANNED_RESTARTS: Final = _corrected(
+PLANNED_RESTARTS: Final = _gated(
     "a node whose daemon was stopped, while its containers keep running",
     "is `Down` after 15 s",
     "is `Down` after five minutes, or once it stops answering",
@@ -149,9 +149,9 @@ ANNOUNCED_SHUTDOWNS: Final = _corrected(
     "gets no traffic, and is an error at once",
     affects=no_object,
 )
-EQUAL_REVISIONS: Final = _corrected(
+EQUAL_REVISIONS: Final = _gated(
     "a stack's rollback, if the previous revision equals the current one",
-    "changes nothing, and exits with 0",
+    "changes nothing, warns, and exits with 0",
     "returns to the last revision that differs, or fails if there is none",
     affects=no_object,
 )
@@ -161,29 +161,53 @@ TASKS_STOPPED_WITH_NODE: Final = _corrected(
     "has the message `finished: stopped with its node`, and `skep status` names the restart",
     affects=no_object,
 )
-UNKNOWN_STATUS: Final = _corrected(
-    "`skep status`, while a node has no recent report, a check cannot run, or a new leader has not "
-    "judged the requests yet",
-    "exits with 0, at most with a warning",
+UNKNOWN_STATUS: Final = _gated(
+    "`skep status`, while a node has no recent report, or a new leader has not judged the requests "
+    "yet",
+    "exits with 0, at most with a warning or advice",
     "waits up to five seconds for the evidence, and then names the gap and exits with 1",
+    affects=no_object,
+)
+FAILED_CHECKS: Final = _corrected(
+    "`skep status`, while one of its checks fails to run",
+    "may exit with 0",
+    "reports `check-failed`, and exits with 1",
     affects=no_object,
 )
 SERVICES_WITHOUT_TASKS: Final = _corrected(
     "a service that has lost its last running task, while the replacement starts",
     "is a change in progress for `skep status`, and a warning after 12 seconds",
-    "is an error; after 8 seconds if the task was stopped on purpose",
+    "is an error",
     affects=no_object,
 )
-HANGING_REQUESTS: Final = _corrected(
+PLANNED_GAPS: Final = _gated(
+    "a service whose last task was stopped on purpose, as in a stop-first update",
+    "is a change in progress for `skep status`, and a warning after 12 seconds",
+    "is an error after 8 seconds",
+    affects=no_object,
+)
+HANGING_REQUESTS: Final = _gated(
     "a service whose clients nearly all give up without a response",
     "has the warning `slow-responses` in `skep status`",
     "has that finding as an error",
     affects=no_object,
 )
 BROKEN_DISKS: Final = _corrected(
-    "a node whose disk fails or hangs",
+    "a node whose disk fails",
     "may stay `Ready` and the leader, and pass `skep status`",
     "is `Disconnected`, hands over leadership, and is an error of `skep status`",
+    affects=no_object,
+)
+HUNG_LEADER_DISKS: Final = _corrected(
+    "a leader whose disk hangs",
+    "stays the leader, and blocks all changes",
+    "hands over leadership, or is an error of `skep status`",
+    affects=no_object,
+)
+SLOW_DISKS: Final = _gated(
+    "a node whose disk takes over 8 s for a write",
+    "stays `Ready`, and is at most advice of `skep status`",
+    "is `Disconnected` and an error, and its tasks that have not started move elsewhere",
     affects=no_object,
 )
 FULL_DISK_UPDATES: Final = _corrected(
@@ -205,17 +229,23 @@ PROBES_NOT_RUN: Final = _corrected(
     needs_swarm=False,
     affects=no_object,
 )
-WRONG_LEADER_CLOCKS: Final = _corrected(
+WRONG_LEADER_CLOCKS: Final = _gated(
     "a leader whose clock has jumped by over five minutes, or is that far from most nodes'",
-    "uses its time at once, with a warning in `skep status`",
-    "admits no node and signs no identity token until the time is settled; `skep status` has an "
-    "error",
+    "signs with its own time and runs its schedules, with a warning in `skep status`",
+    "admits no node, signs no identity token, and may pause its schedules until the time is "
+    "settled; `skep status` has an error",
     affects=no_object,
 )
 SOCKET_STACKS: Final = _stack_default(
     "a stack with a replicated service that mounts Docker's socket",
     "spreads over the nodes",
     "stays on one node",
+)
+CLOCK_JUMPS: Final = _corrected(
+    "a jump of the leader's clock",
+    "moves all deadlines and schedules at once",
+    "moves them once the other nodes confirm it",
+    affects=no_object,
 )
 PLAN_NOTES: Final = _corrected(
     "a guess or a difference from Compose, in a stack with the defaults 0.4.0 or later",
@@ -236,7 +266,7 @@ COMPOSE_VALUES: Final = _corrected(
     "is read as Compose does",
     affects=services(has_hosts_or_devices),
 )
-UNDECIDED_CHECKS: Final = _corrected(
+UNDECIDED_CHECKS: Final = _gated(
     "a canary's check whose results are clearly bad, but too few to fail it",
     "is `passing` or `pending`, and lets the step end",
     "is `undecided`, and holds the step",
@@ -255,13 +285,13 @@ SCHEDULED_ATTEMPTS: Final = _gated(
     "is not repeated",
     affects=no_object,
 )
-FIRST_PROBES: Final = _corrected(
+FIRST_PROBES: Final = _gated(
     "the first health check of a stack's task with new data, without `start_period`",
     "runs after at most five seconds",
     "runs after `interval`, as under Compose",
     affects=services(has_checked_data),
 )
-NEW_DATABASES: Final = _corrected(
+NEW_DATABASES: Final = _gated(
     "a stack's database that is initializing a new volume",
     "may count as ready, and a rollback removes it at once",
     "is ready once it listens; a rollback waits up to two minutes, and names an interruption",
@@ -298,9 +328,9 @@ KEPT_PHASE_SECRETS: Final = _corrected(
     "keeps the new value in all services that it has updated",
     affects=no_object,
 )
-STALE_VARIABLES: Final = _corrected(
+STALE_VARIABLES: Final = _gated(
     "an edited `.env` secret with a replaced credential, such as `GITHUB_PAT`",
-    "is deployed, unless the variable's name has a known ending",
+    "is deployed with a warning, unless the variable's name has a known ending",
     "needs `--restore-secrets`",
     affects=services(has_env_secret),
 )
@@ -339,21 +369,21 @@ HURRIED_ROLLBACKS: Final = _stack_default(
     "undoes that rollback",
     "hurries it",
 )
-GUESSES_ABOUT_BUILDS: Final = _corrected(
+GUESSES_ABOUT_BUILDS: Final = _gated(
     "a built worker beside its web server, or a database built `FROM` a known image",
     "counts as an unknown program",
     "is recognized by its digest or its base; the next deploy labels such a database",
     affects=services(is_built_with_data),
 )
-DEPENDENT_BUILDS: Final = _corrected(
+DEPENDENT_BUILDS: Final = _gated(
     "a build that uses the image of another service's build",
-    "takes any older image of that name",
+    "takes any older image of that name, with a warning, unless it uses `service:`",
     "waits for that build, and takes its digest; a cycle is refused",
     affects=iter_builds_with_siblings,
 )
-OVERRIDDEN_SECRET_FILES: Final = _corrected(
+OVERRIDDEN_SECRET_FILES: Final = _gated(
     "the file of an overridden or inactive secret, in a build context",
-    "is sent",
+    "is sent, with a warning",
     "is left out",
     affects=iter_builds_beside_secrets,
 )
@@ -373,37 +403,33 @@ READINESS_REQUESTS: Final = _stack_default(
     "replaces them; its node sends no request",
     "fails the update",
 )
-UNREACHABLE_TASKS: Final = _corrected(
-    "a new task that listens only on a wrong address or port, unlike the old tasks",
+UNREACHABLE_TASKS: Final = _gated(
+    "a new task that lacks the old tasks' ports, in a stack or with a route, a rollout or "
+    "start-first",
     "counts as running after at most 30 s",
-    "fails a deploy, a rollout, a start-first update, or the update of a routed service",
+    "fails the update if it listens on a wrong address or port, and is otherwise awaited for 30 s, "
+    "or for 90 s in a stack",
     affects=services(has_checked_ports),
 )
-UNREACHABLE_NEW_SERVICES: Final = _corrected(
+UNREACHABLE_NEW_SERVICES: Final = _gated(
     "a stack's new service that opens its published or routed ports only on loopback",
-    "is deployed",
+    "is deployed, with a warning",
     "fails the deploy",
     affects=no_object,
 )
-CLOSED_PORTS: Final = _corrected(
-    "a new task that has not yet opened any of the old tasks' ports",
-    "counts as running after at most 30 s",
-    "is awaited for 90 s in a stack, and for 30 s with a route, a rollout or start-first",
-    affects=no_object,
-)
-UNREACHABLE_SERVICES: Final = _corrected(
+UNREACHABLE_SERVICES: Final = _gated(
     "`skep status` with a task that does not answer on its published or routed ports",
-    "finds nothing",
+    "gives at most advice",
     "reports `not-answering`",
     affects=no_object,
 )
-CHANGED_TARGET_PORTS: Final = _corrected(
+CHANGED_TARGET_PORTS: Final = _gated(
     "a changed target of a published port, or a changed `skep.http.port`",
     "applies at once, also to tasks that do not listen there",
     "applies once half of the tasks listen there",
     affects=no_object,
 )
-CRASHES_DURING_DEPLOYS: Final = _corrected(
+CRASHES_DURING_DEPLOYS: Final = _gated(
     "a new task that crashes after its monitor period, while the deploy still runs",
     "may leave its service `ready`",
     "holds the deploy until a replacement has run for longer",

@@ -20,11 +20,14 @@ def order_builds(
     groups: Sequence[BuildGroup],
     spare: Mapping[str, ServiceBuild],
     find_in_registry: Callable[[str], str],
+    *,
+    links_images: bool = True,
 ) -> dict[BuildGroup, BuildSource]:
     """Link the groups to their bases, and return their sources, bases first. Errors: SkepError.
 
     spare:             the builds that no service needs for itself, by their service's name.
     find_in_registry:  returns the registry's image that replaces a spare build, or "".
+    links_images:      if False, only `service:` links builds, and an image's name does not.
     """
     index = _BuildIndex(groups, spare, find_in_registry)
     sources, programs, queue = {}, {}, [*groups]
@@ -37,9 +40,12 @@ def order_builds(
         for name in sorted(
             {*outline.sources, *map(normalize_source, settings.NamedContexts.values())}
         ):
-            if base := index.find(name, group):
+            if not (links_images or name.startswith(SERVICE_SCHEME)):
+                if (image := name.removeprefix(IMAGE_SCHEME)) in index.list_other_images(group):
+                    group.unlinked.append(image)
+            elif base := index.find(name, group):
                 group.bases[name] = base
-        group.rivals = index.list_other_images(group)
+        group.rivals = index.list_other_images(group) if links_images else []
         queue += group.built_bases
     ordered = _sort([*sources])
     for group in ordered:

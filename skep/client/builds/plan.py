@@ -51,6 +51,7 @@ class BuildGroup:
 
     bases:     the build, or the registry's image, behind each source that is another service's.
     rivals:    the full names of the deploy's other built images.
+    unlinked:  those that the build uses by name, but at an older level does not wait for.
     database:  the image of the database server that the build extends.
     node_ids:  the nodes that have its base image, if no registry does.
     """
@@ -60,6 +61,7 @@ class BuildGroup:
     repository: str
     bases: dict[str, BuildGroup | str] = field(default_factory=dict)
     rivals: list[str] = field(default_factory=list)
+    unlinked: list[str] = field(default_factory=list)
     database: str = ""
     node_ids: list[str] = field(default_factory=list)
 

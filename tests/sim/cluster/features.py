@@ -37,7 +37,7 @@ from agent.tunnel import feature as tunnel
 from agent.volumes import feature as volumes
 from agent.wireguard import feature as wireguard
 from agent.wireguard.sync import WireGuardSync
-from skep.api.compatibility import NEWEST_LEVEL
+from skep.api.compatibility import CompatibilityLevel
 from tests.fakes.counters import idle_sampler, idle_traffic_sampler
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_sockets import FakeTaskSockets
@@ -67,10 +67,13 @@ def _create_health(context: NodeContext, machine: Machine) -> Hooks:
     return health.build_hooks(monitor, context.clock).with_loops({"disk space": disks.run})
 
 
-def _create_cluster_settings(context: NodeContext, _machine: Machine) -> Hooks:
+def _create_cluster_settings(context: NodeContext, machine: Machine) -> Hooks:
+    async def set_level(level: str) -> None:
+        machine.level = CompatibilityLevel(level)
+
     return cluster_settings.build_hooks(
         lambda _policy: asyncio.sleep(0, result=True),
-        lambda _: asyncio.sleep(0),
+        set_level,
         context.node.writes,
     )
 
@@ -117,11 +120,12 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
         random=context.random,
         node=lambda: TemplateNodeInfo(context.node.node_id, machine.name, "linux", "x86_64"),
         networks=context.get(OverlaySync),
+        get_compatibility_level=lambda: machine.level,
     )
     worker = context.add(TaskWorker(env))
     context.add(worker.log_publisher)
     tasks.add_health_sources(
-        context.get(HealthMonitor), worker, machine.engine.writers, lambda: NEWEST_LEVEL
+        context.get(HealthMonitor), worker, machine.engine.writers, lambda: machine.level
     )
     return tasks.build_hooks(worker)
 

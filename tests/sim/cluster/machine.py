@@ -9,6 +9,7 @@ from random import Random
 from types import SimpleNamespace
 
 from agent.swarm.ports.manager import ManagerArguments
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.node_health import BrokenPath, PathFault
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.task_files import FakeTaskFiles
@@ -42,6 +43,7 @@ class Machine:
         self.data_root: Path = world.directory / name / "data"
         self.exec_root: Path = world.directory / name / "run"
         self.clock_offset_s = 0.0
+        self.level = NEWEST_LEVEL
         self.is_restarting = False
         self.restart_began_s = self.outage_end_s = float("-inf")
         self.missing_releases: tuple[str, ...] = ()

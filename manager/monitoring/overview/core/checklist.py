@@ -57,10 +57,12 @@ from manager.overload.core.lag import check_evictions, check_overload
 from manager.previews.core.progress import check_previews
 from manager.reporting.finding import FindingCheck, FindingSubject
 from manager.state.core.query import View
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.trust.core.findings import check_trust
 from manager.wireguard.core.findings import check_wireguard
+from skep.api.behavior_changes.v0_5 import UNKNOWN_STATUS
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.autoscale import AutoscalerStatus
@@ -145,7 +147,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
 def _iter_report_checks(view: View, observed: Observations, now_ns: int) -> _Checks:
     """Yield the checks that rest on the nodes' reports, which only the leader has."""
     reports, may_read_messages = observed.health_reports, observed.has_cluster_wide_access
-    yield "nodes' reports", partial(_check_leader, observed)
+    yield "nodes' reports", partial(_check_leader, view, observed)
     check_problems = partial(check_node_problems, view, reports, observed.leader_id)
     yield "nodes' problems", partial(check_problems, may_read_messages=may_read_messages)
     yield "the paths between nodes", partial(check_paths, view, reports)
@@ -169,11 +171,11 @@ def _check_loops(observed: Observations) -> Iterator[Finding]:
         yield _CLUSTER.report(Level.WARNING, "loop-failed", message, "skep doctor --bundle")
 
 
-def _check_leader(observed: Observations) -> Iterator[Finding]:
+def _check_leader(view: View, observed: Observations) -> Iterator[Finding]:
     if observed.has_leader and observed.gateway_reports is None:
         message = "the leader is slow or runs an older version: some checks were skipped"
         yield _CLUSTER.report_unknown(Level.ERROR, "incomplete", message, "skep cluster status")
-    elif observed.is_traffic_unjudged:
+    elif observed.is_traffic_unjudged and not is_change_disabled(view, UNKNOWN_STATUS):
         message = "the leader is new, and has not judged the services' requests yet"
         yield _CLUSTER.report_unknown(Level.WARNING, "incomplete", message, "skep top traffic")
 

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.behavior_changes import v0_4
+from skep.api.behavior_changes import v0_4, v0_5
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.overview import Finding, StatusAdvice
@@ -52,6 +52,15 @@ _GATES: Final[Mapping[tuple[str, Level], _Gate]] = {
     ("manager-link-slow", Level.WARNING): _Gate(v0_4.NETWORK_WARNINGS),
     ("mtu-too-large", Level.WARNING): _Gate(v0_4.NETWORK_WARNINGS),
     ("subnet-overlaps", Level.WARNING): _Gate(v0_4.NETWORK_WARNINGS),
+    ("node-silent", Level.ERROR): _Gate(v0_5.UNKNOWN_STATUS),
+    ("node-silent", Level.WARNING): _Gate(v0_5.UNKNOWN_STATUS),
+    ("tasks-unknown", Level.WARNING): _Gate(v0_5.UNKNOWN_STATUS),
+    ("incomplete", Level.ERROR): _Gate(v0_5.UNKNOWN_STATUS, Level.WARNING),
+    ("slow-responses", Level.ERROR): _Gate(v0_5.HANGING_REQUESTS, Level.WARNING),
+    ("not-answering", Level.ERROR): _Gate(v0_5.UNREACHABLE_SERVICES),
+    ("not-answering", Level.WARNING): _Gate(v0_5.UNREACHABLE_SERVICES),
+    ("disk-hung", Level.ERROR): _Gate(v0_5.SLOW_DISKS),
+    ("clock-offset", Level.ERROR): _Gate(v0_5.WRONG_LEADER_CLOCKS, Level.WARNING),
 }
 """By a finding's reason and level. A lowered finding passes the gate of its new level, too."""
 

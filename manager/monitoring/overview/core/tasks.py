@@ -49,9 +49,11 @@ from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_up
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
+from skep.api.behavior_changes.v0_5 import PLANNED_GAPS
 from skep.api.labels.table.services import MAY_EXIT, SCHEDULE
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.nodes import NodeState
@@ -163,7 +165,9 @@ def _check_slots(
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
     wait_reason = find_wait(view, service).reason
-    is_down = service.job is None and not (running or may_serve) and _is_outage(unfilled, now_ns)
+    is_down = (
+        service.job is None and not (running or may_serve) and _is_outage(view, unfilled, now_ns)
+    )
     if is_down and cause.level is not Level.ERROR:
         message = f"waits for {wait_reason}" if wait_reason else cause.message
         cause = replace(cause, reason="start-delayed", message=message, level=Level.ERROR)
@@ -214,12 +218,13 @@ def _estimate_start_ns(view: View, tasks: list[Task]) -> int:
     return estimate_onset_ns(crashes) if crashes and is_crash else last.ended_ns
 
 
-def _is_outage(slots: list[list[Task]], now_ns: int) -> bool:
+def _is_outage(view: View, slots: list[list[Task]], now_ns: int) -> bool:
     """Return whether an unfilled slot has run a task, other than one just stopped on purpose."""
     for tasks in slots:
         if (last_run := _find_last_run(tasks)) is not None:
             is_planned = last_run.status.State is TaskState.SHUTDOWN
-            if not is_planned or now_ns - tasks[-1].meta.created_ns >= _PLANNED_GAP_NS:
+            is_long = now_ns - tasks[-1].meta.created_ns >= _PLANNED_GAP_NS
+            if not is_planned or (is_long and not is_change_disabled(view, PLANNED_GAPS)):
                 return True
     return False
 

@@ -29,9 +29,11 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, FirstStart
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.stacks import find_latest
-from skep.api.behavior_changes.v0_5 import FULL_FIRST_START_WAITS
+from manager.state.queries.stacks import find_latest, get_defaults
+from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.v0_5 import FIRST_PROBES, FULL_FIRST_START_WAITS, NEW_DATABASES
 from skep.api.first_starts import (
     FIRST_START_LABEL,
     START_PERIOD_NS,
@@ -55,11 +57,14 @@ def expect_first_start(tx: Transaction, consumer: VolumeConsumer, task: Task) ->
         return labels
     command = [*container.Command, *container.Args]
     initializes = partial(initializes_database, container.Image, command)
+    may_record = tx.schema >= FIELDS[Claim]["first_start"] and not _is_disabled(
+        tx, consumer, NEW_DATABASES
+    )
     for claim in list_consumer_claims(tx, consumer):
         new = [m for m in consumer.mounts if m.is_written and _is_unused(claim, m.source)]
         labels |= {FIRST_START_LABEL: ""} if new else {}
         mount = next((m for m in new if initializes(m.target, task.service_labels)), None)
-        if mount is not None and tx.schema >= FIELDS[Claim]["first_start"]:
+        if mount is not None and may_record:
             start = FirstStart(source=mount.source, service_name=task.service_name, task_id=task.id)
             tx.claims.update(replace(claim, first_start=start))
     return labels
@@ -68,7 +73,7 @@ def expect_first_start(tx: Transaction, consumer: VolumeConsumer, task: Task) ->
 def build_wait_labels(state: State, consumer: VolumeConsumer, task: Task) -> dict[str, str]:
     """Return the labels that limit a task's waits on new data. Its image may declare such data."""
     revision = find_latest(state, consumer.stack) if consumer.has_auto_claims else None
-    if revision is None:
+    if revision is None or _is_disabled(state, consumer, FIRST_PROBES):
         return {}
     limit_ns = START_PERIOD_NS
     if not revision.defaults.includes(FULL_FIRST_START_WAITS):
@@ -76,6 +81,12 @@ def build_wait_labels(state: State, consumer: VolumeConsumer, task: Task) -> dic
         for deadline_ns in (revision.deadline_ns, rollout.deadline_ns if rollout else 0):
             limit_ns = min(limit_ns, deadline_ns // 2 or limit_ns)
     return {WAIT_LIMIT_LABEL: f"{limit_ns // SECOND_NS}s"}
+
+
+def _is_disabled(state: State, consumer: VolumeConsumer, change: BehaviorChange) -> bool:
+    return is_change_disabled(state, change) and not get_defaults(state, consumer.stack).includes(
+        change
+    )
 
 
 def _is_unused(claim: Claim, source: str) -> bool:

@@ -13,6 +13,8 @@ from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict, has_step_elapsed
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout
+from manager.state.queries.stacks import keeps_old_behavior
+from skep.api.behavior_changes.v0_5 import UNDECIDED_CHECKS
 from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.gateway import GatewayReport, SideRequestCount
@@ -83,8 +85,10 @@ class GatewayReports:
             if http_settings(labels) is None:
                 return None
             self.analyzers[key] = RequestAnalyzer(rollout, labels)
-        self.analyzers[key].sync(rollout, labels)
-        return self.analyzers[key]
+        analyzer = self.analyzers[key]
+        analyzer.may_be_undecided = not keeps_old_behavior(view, service.spec, UNDECIDED_CHECKS)
+        analyzer.sync(rollout, labels)
+        return analyzer
 
     def evaluate_step(self, view: View, rollout: Rollout, now_ns: int) -> Verdict:
         """Decide from the request metrics whether the rollout's current step has passed."""

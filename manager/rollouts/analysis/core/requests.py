@@ -105,12 +105,14 @@ class RequestAnalyzer:
     after a user resumes the rollout. A new leader starts from the counts of the current period.
 
     on_increase: called after each report with the node's id and its new requests in each period.
+    may_be_undecided: False if the compatibility level lets a step end despite a few bad results.
     """
 
     def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
         self.counter = RequestCounter()
         self.rollout = rollout
         self.on_increase: Callable[[str, Iterable[RolloutRequestCounts]], None] = lambda *_: None
+        self.may_be_undecided = True
         self._labels = labels
         self._criteria = read_criteria(labels)
         self._first_request_ns: int | None = None
@@ -205,7 +207,7 @@ class RequestAnalyzer:
 
     def _find_undecided_checks(self) -> dict[str, str]:
         """Return the symptom of each check that looks bad in this step; none after a failure."""
-        if self._list_failing_checks():
+        if not self.may_be_undecided or self._list_failing_checks():
             return {}
         step, compared = self.counter.periods[current_period(self.rollout)], self._criteria.compared
         is_baseline = self._is_canary_only(step) or not (

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_4 import FINDING_DETAILS
+from skep.api.behavior_changes.v0_5 import UNKNOWN_STATUS
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.overview import (
@@ -28,7 +29,11 @@ from skep.api.types.overview import (
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
-from skep.client.connection.node import fetch_compatibility_level, fetch_node_problems
+from skep.client.connection.node import (
+    fetch_compatibility_level,
+    fetch_node_problems,
+    is_change_disabled,
+)
 from skep.client.core.diagnosis import add_node_problems
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
@@ -55,13 +60,19 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _show_status(args: argparse.Namespace) -> int:
     api = connect(args)
-    overview = _wait_for_evidence(api)
+    overview = _fetch_overview(api)
+    needs_evidence = _needs_evidence(api, overview)
+    if needs_evidence:
+        overview = _wait_for_evidence(api, overview)
     has_details = not args.quiet and _shows_details(api, overview)
     if has_details and not overview.IsStale and any(f.TaskID for f in overview.Problems):
         overview = _add_output(api, overview)
     failing_levels = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
     names = dict.fromkeys(
-        format_object(f) for f in overview.Problems if f.Level in failing_levels or f.IsUnknown
+        format_object(f)
+        for f in overview.Problems
+        if f.Level in failing_levels
+        or (f.IsUnknown and (needs_evidence or f.Reason == "check-failed"))
     )
     if not args.quiet and not args.format:
         print_hazards(overview.Hazards[:_MAX_HAZARDS])
@@ -72,21 +83,28 @@ def _show_status(args: argparse.Namespace) -> int:
     for advice in () if args.quiet or args.format else overview.Advice:
         sys.stdout.flush()
         print_error(f"\nAdvice: {advice.Message}.\n  $ {advice.Command}")
-    if names or _has_unknown_check(overview):
+    if names or (needs_evidence and _has_unknown_check(overview)):
         return ExitCode.FAILED
     return ExitCode.HALTED if overview.Counts[Level.WAITING] else ExitCode.OK
 
 
-def _wait_for_evidence(api: ApiClient) -> Overview:
+def _needs_evidence(api: ApiClient, overview: Overview) -> bool:
+    """Return whether evidence is missing, and the cluster's level makes that a failure."""
+    is_unknown = _has_unknown_check(overview) or any(f.IsUnknown for f in overview.Problems)
+    # Without a leader, the request for the level could hang.
+    return is_unknown and (overview.IsStale or not is_change_disabled(api, UNKNOWN_STATUS))
+
+
+def _wait_for_evidence(api: ApiClient, overview: Overview) -> Overview:
     """Return the overview. If only evidence is missing, as after an election, wait for a moment."""
     deadline_s = time.monotonic() + _EVIDENCE_WAIT_S
     while True:
-        overview = _fetch_overview(api)
         has_error = any(f.Level is Level.ERROR and not f.IsUnknown for f in overview.Problems)
         is_unknown = any(finding.IsUnknown for finding in overview.Problems)
         if has_error or not is_unknown or time.monotonic() >= deadline_s:
             return overview
         time.sleep(_EVIDENCE_POLL_S)
+        overview = _fetch_overview(api)
 
 
 def _has_unknown_check(overview: Overview) -> bool:

@@ -10,13 +10,21 @@ import argparse
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 
 from msgspec.structs import replace
 
+from skep.api.behavior_changes.change import BehaviorChange
+from skep.api.behavior_changes.v0_5 import (
+    DEPENDENT_BUILDS,
+    GUESSES_ABOUT_BUILDS,
+    OVERRIDDEN_SECRET_FILES,
+)
 from skep.api.errors import SkepError
+from skep.api.labels.table.services import BUILT_DATABASE
+from skep.api.references import parse_normalized
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDeployRequest, StackPlan, StackSpec
+from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackPlan, StackSpec
 from skep.client.builds.order import order_builds
 from skep.client.builds.outdated import compute_inputs, select_outdated
 from skep.client.builds.plan import (
@@ -31,9 +39,10 @@ from skep.client.builds.plan import (
 from skep.client.commands.stacks.hazards import confirm_hazards
 from skep.client.commands.stacks.hotfix import downgrade_busy_error
 from skep.client.commands.stacks.images import ImageLookup
-from skep.client.compose.core.builds import ServiceBuild
+from skep.client.compose.core.builds import BuildDefinition, ServiceBuild, with_unused_secret_files
 from skep.client.compose.core.report import ComposeError
 from skep.client.connection.api_client import ApiClient, api_path
+from skep.client.connection.node import is_change_disabled
 from skep.client.output.terminal import print_warnings
 
 
@@ -86,12 +95,22 @@ def plan_builds(
     stack: StackSpec,
     builds: Mapping[str, ServiceBuild],
     lookup: ImageLookup,
+    defaults: StackDefaults,
 ) -> StackBuilds:
     """Decide what to build, without building or uploading anything. Errors: SkepError."""
+
+    @cache
+    def keeps_old(change: BehaviorChange) -> bool:
+        return not defaults.includes(change) and is_change_disabled(api, change)
+
+    def adapt(definition: BuildDefinition) -> BuildDefinition:
+        if definition.unused_files and keeps_old(OVERRIDDEN_SECRET_FILES):
+            definition = with_unused_secret_files(definition)
+        return with_flags(definition, pull=args.pull, no_cache=args.no_cache)
+
     result = StackBuilds()
-    apply_flags = partial(with_flags, pull=args.pull, no_cache=args.no_cache)
     declared = {
-        n: dataclasses.replace(b, definition=apply_flags(b.definition)) for n, b in builds.items()
+        n: dataclasses.replace(b, definition=adapt(b.definition)) for n, b in builds.items()
     }
     active = {name: build for name, build in declared.items() if build.is_active}
     builds = _drop_registry_images(args, stack, active, lookup, result.notes)
@@ -104,10 +123,16 @@ def plan_builds(
         if errors := dict.fromkeys(text for build in builds.values() for text in build.errors):
             raise ComposeError("\n".join(errors))
         spare = {name: build for name, build in declared.items() if name not in builds}
-        sources = order_builds(groups, spare, partial(_find_in_registry, args, lookup, spare))
+        find = partial(_find_in_registry, args, lookup, spare)
+        sources = order_builds(groups, spare, find, links_images=not keeps_old(DEPENDENT_BUILDS))
         plans = fetch_build_plans(api, stack.Name, [*sources], compute_inputs(sources))
+        for group, plan in zip(sources, plans, strict=True):
+            is_labelled = any(BUILT_DATABASE.is_set(b.Records) for b in plan.Deployed.values())
+            if group.database and not is_labelled and keeps_old(GUESSES_ABOUT_BUILDS):
+                group.database = ""
         result.pending, result.pinned = select_outdated(sources, plans)
         print_warnings(dict.fromkeys(text for b in result.pending for text in b.source.warnings))
+        print_warnings(_iter_unlinked_images(result.pending))
         if not args.build:
             print_warnings(dict.fromkeys(_iter_ignored_images(lookup, builds, result.pending)))
     return result
@@ -216,6 +241,16 @@ def _find_in_registry(
         return build.image
     digest = lookup.find_digest(service, build.image, in_registry=True)
     return digest and f"{build.image}@{digest}"
+
+
+def _iter_unlinked_images(pending: Sequence[PendingBuild]) -> Iterator[str]:
+    for build in pending:
+        for image in build.group.unlinked:
+            name = parse_normalized(image).familiar.removesuffix(":latest")
+            yield (
+                f"the build of {build.name} uses {name}, but does not wait for this deploy's "
+                f'build of it: add `additional_contexts: {{"{name}": "service:SERVICE"}}`'
+            )
 
 
 def _iter_ignored_images(

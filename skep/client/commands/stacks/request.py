@@ -142,7 +142,7 @@ def build_request(
         from skep.client.commands.stacks.promotion import plan_promotion  # noqa: PLC0415 - also slow
 
         if args.promote_from is None:
-            builds = plan_builds(api, args, stack, loaded.builds, lookup)
+            builds = plan_builds(api, args, stack, loaded.builds, lookup, settings.Defaults)
         else:
             builds, promotion = plan_promotion(api, args, stack, loaded.builds)
         built = builds.list_services()

@@ -32,6 +32,7 @@ class BuildDefinition:
     dockerfile:   the path as written, relative to the main context; "" for the default.
     inline:       the text of `dockerfile_inline`.
     secret_files: the files of all secrets, which must not reach the image.
+    unused_files: those of `secret_files` that an older level sends: no active secret has them.
     value_files:  the other files that may hold credentials, such as `.env`.
     """
 
@@ -42,6 +43,7 @@ class BuildDefinition:
     platforms: tuple[str, ...] = ()
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     secret_files: tuple[str, ...] = ()
+    unused_files: tuple[str, ...] = ()
     value_files: tuple[str, ...] = ()
     omits_value_files: bool = False
 
@@ -91,6 +93,16 @@ def take_build_secrets(model: Section) -> dict[str, Section]:
     return secrets
 
 
+def with_unused_secret_files(definition: BuildDefinition) -> BuildDefinition:
+    """Return a build that sends the files of overridden and inactive secrets, with a warning."""
+    unused = definition.unused_files
+    return replace(
+        definition,
+        secret_files=tuple(path for path in definition.secret_files if path not in unused),
+        value_files=definition.value_files + unused,
+    )
+
+
 def take_builds(
     namespace: Namespace,
     inactive: Mapping[str, Section],
@@ -109,6 +121,8 @@ def take_builds(
     contexts = {key: IMAGE_SCHEME + s["image"] for key, s in services.items() if s.get("image")}
     contexts |= {key: SERVICE_SCHEME + name for key, name in names.items()}
     secret_files, value_files = tuple(private.secret_files), tuple(private.value_files)
+    active = (*namespace.model.get("secrets", {}).values(), *secrets.values())
+    unused_files = tuple(private.secret_files - {secret.get("file") for secret in active})
     builds = {}
     for key, name in names.items():
         service = services[key]
@@ -119,6 +133,7 @@ def take_builds(
             definition,
             settings=_resolve_services(definition.settings, contexts, build, errors),
             secret_files=secret_files,
+            unused_files=() if omits_value_files else unused_files,
             value_files=value_files,
             omits_value_files=omits_value_files,
         )

@@ -56,7 +56,7 @@ async def change_node(cluster, node_id, *, hostname=None, labels=None, **status)
 
 
 async def issue(cluster, node_id):
-    return await issue_certificate(cluster.store, node_id, new_csr(KEY))
+    return await issue_certificate(cluster.store, node_id, new_csr(KEY), cluster.store.now_ns())
 
 
 def get_order(cluster, node_id):

@@ -3,6 +3,7 @@
 import pytest
 
 from manager.orchestrator.core.overlap import starts_first_by_default
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.stacks import DeployState, StackDefaults
@@ -73,3 +74,13 @@ def test_second_server_of_a_built_database_is_refused(shop, target, second, labe
     plan = shop.plan(stack(*servers), Defaults=StackDefaults.V0_5)
 
     assert "it would write to the volume shop_rows beside" in plan.Errors[0]
+
+
+def test_web_stops_first_beside_a_worker_of_its_digest_at_an_older_level(shop):
+    shop.set_level(CompatibilityLevel.V0_4)
+    shop.deploy(release(1, 1))
+    assert not starts_first_by_default(shop.view, shop.get("web"))
+
+    shop.set_level(CompatibilityLevel.V0_5)
+
+    assert starts_first_by_default(shop.view, shop.get("web"))

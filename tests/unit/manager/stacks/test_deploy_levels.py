@@ -170,3 +170,15 @@ def test_rollback_of_a_changed_secret_alone_keeps_the_code_and_names_the_remedy(
     shop.roll_back(RestoreSecrets=True)
     assert shop.images == {"web": ["2", "2"]}
     assert [data for data, is_newest in shop.secrets.items() if is_newest] == [b"one"]
+
+
+def test_rollback_to_an_equal_revision_only_warns_at_an_older_level(shop):
+    shop.set_level(CompatibilityLevel.V0_4)
+    shop.crashing_images.add("broken")
+    for image in ("1", "2", "broken", "2"):
+        shop.deploy(release(image))
+
+    response = shop.call(roll_back_stack(shop.env, "shop", StackRollbackRequest(), SYSTEM))
+
+    assert (response.IsUnchanged, shop.images) == (True, {"web": ["2", "2"]})
+    assert "revision 2 equals the current one" in response.Warnings[-1]

@@ -10,6 +10,7 @@ from manager.services.update import roll_back_service
 from manager.stacks.core.history import KEPT_REVISIONS
 from manager.stacks.rollback import plan_rollback
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.containers import Mount
@@ -229,3 +230,17 @@ def test_file_from_after_a_restored_setting_does_not_undo_a_rotation(shop):
         shop.deploy(with_file(text))
 
     assert shop.start(with_file("KEY=leaked MODE=b")).IsUnchanged
+
+
+def test_older_level_refuses_only_variables_with_the_name_of_a_credential(shop):
+    shop.set_level(CompatibilityLevel.V0_4)
+    shop.deploy(with_file("DB_PASSWORD=old THEME=light"))
+    rotated = b"DB_PASSWORD=new\nTHEME=dark"
+    shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_key", rotated, SYSTEM))
+
+    plan = shop.plan(with_file("DB_PASSWORD=new THEME=light"))
+    [error] = shop.plan(with_file("DB_PASSWORD=old THEME=light VERSION=2")).Errors
+
+    assert plan.Errors == []
+    assert "returns to values that were replaced (THEME)" in plan.Warnings[0]
+    assert "values that a rotation has replaced (DB_PASSWORD)" in error

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from manager.state.objects.rollout import ConnectionLimit
 from manager.state.objects.rollout import RolloutState as R
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.connections import ConnectionCount as Count
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.support.waiting import until
@@ -90,18 +91,40 @@ async def test_disabled_check_never_aborts() -> None:
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
+async def start_quiet_rollout(cluster: ServiceCluster, level: CompatibilityLevel) -> str:
+    """Start a step of an hour, whose check never has enough connections."""
+    service_id = await start_rollout(cluster, **{**STEPS, "steps": "25:1h,100"}, deadline="1h")
+
+    def change(tx) -> None:  # the label would make the check a required one
+        stored = tx.rollouts.require(service_id)
+        analysis = replace(stored.analysis, connections=ConnectionLimit(5, 100_000))
+        tx.rollouts.update(replace(stored, analysis=analysis))
+        for swarm in [*tx.clusters]:
+            tx.clusters.update(replace(swarm, compatibility_level=level))
+
+    await cluster.store.update(change)
+    await cluster.settle(lambda: rollout(cluster, service_id).state is R.HOLDING)
+    cluster.advance(400)
+    return service_id
+
+
+async def test_few_refused_connections_let_the_step_end_at_an_older_level() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_quiet_rollout(cluster, CompatibilityLevel.V0_4)
+        async with traffic(cluster, refused_by="new"):
+            await cluster.settle(
+                lambda: cluster.sessions.connections.get_counts(
+                    frozenset(task.id for task in cluster.running(service_id))
+                )
+            )
+            cluster.advance(4000)
+
+            await cluster.settle(lambda: rollout(cluster, service_id).share == 100)
+
+
 async def test_few_refused_connections_hold_the_step_also_across_a_pause() -> None:
     async with service_cluster() as cluster:
-        service_id = await start_rollout(cluster, **{**STEPS, "steps": "25:1h,100"}, deadline="1h")
-
-        def raise_minimum(tx) -> None:  # the label would make the check a required one
-            stored = tx.rollouts.require(service_id)
-            analysis = replace(stored.analysis, connections=ConnectionLimit(5, 100_000))
-            tx.rollouts.update(replace(stored, analysis=analysis))
-
-        await cluster.store.update(raise_minimum)
-        await cluster.settle(lambda: rollout(cluster, service_id).state is R.HOLDING)
-        cluster.advance(400)
+        service_id = await start_quiet_rollout(cluster, CompatibilityLevel.V0_5)
         async with traffic(cluster, refused_by="new"):
             await cluster.settle(lambda: cluster.sessions.connections.undecided.get(service_id))
             cluster.advance(4000)  # a leader's clock may be behind

@@ -8,7 +8,7 @@ from manager.stacks.rollback import roll_back_stack
 from manager.stacks.status import inspect_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.first_starts import FIRST_START_LABEL
+from skep.api.first_starts import FIRST_START_LABEL, WAIT_LIMIT_LABEL
 from skep.api.types.stacks import DeployState, StackRollbackRequest
 from skep.api.types.tasks import UNHEALTHY
 from tests.stateful.invariants import live_tasks
@@ -23,9 +23,9 @@ def build_stack(image=IMAGE):
     return stack(app("db", volume("shop_data"), image=image, networks=("default",)))
 
 
-def start_database(shop, duration_s, image=IMAGE):
+def start_database(shop, duration_s, image=IMAGE, level=CompatibilityLevel.V0_5):
     """Begin a deploy whose first task takes a while to start, and return that task."""
-    shop.set_level(CompatibilityLevel.V0_5)
+    shop.set_level(level)
     for agent in shop.agents.values():
         agent.start_times_s[image] = duration_s
     shop.start(build_stack(image))
@@ -102,3 +102,13 @@ def test_deploy_without_the_volume_keeps_its_interruption(shop):
     assert shop.deploy(stack(app("web"))) is DeployState.DEPLOYED
 
     assert any(WARNING in hazard.Message for hazard in shop.plan(build_stack()).Hazards)
+
+
+def test_older_level_neither_waits_for_an_initialization_nor_reports_it(shop):
+    task = start_database(shop, 3600, level=CompatibilityLevel.V0_4)
+    shop.call(roll_back_stack(shop.env, "shop", StackRollbackRequest(), SYSTEM))
+    shop.wait(20)
+
+    assert shop.revision.State is DeployState.ROLLED_BACK
+    assert WAIT_LIMIT_LABEL not in task.service_labels
+    assert [*check_first_starts(shop.view)] == []

@@ -89,3 +89,27 @@ async def test_suggested_command_follows_the_level(shop, level, program):
     (finding,) = shop.list_problems()
 
     assert finding.Command == f"{program} service logs --tail 20 {finding.TaskID}"
+
+
+@pytest.mark.parametrize("reason", ["slow-responses", "incomplete", "clock-offset"])
+def test_error_of_0_5_is_a_warning_below_its_level(reason):
+    finding = WEB.report(Level.ERROR, reason, "it is odd", "skep logs web")
+
+    assert apply_gates(finding, CompatibilityLevel.V0_5) == finding
+    assert apply_gates(finding, CompatibilityLevel.V0_4) == replace(finding, Level=Level.WARNING)
+
+
+@pytest.mark.parametrize(
+    ("reason", "level"),
+    [
+        ("node-silent", Level.ERROR),
+        ("node-silent", Level.WARNING),
+        ("tasks-unknown", Level.WARNING),
+        ("not-answering", Level.WARNING),
+    ],
+)
+def test_finding_of_0_5_is_advice_below_its_level(reason, level):
+    finding = WEB.report(level, reason, "it is odd", "skep logs web")
+
+    assert apply_gates(finding, CompatibilityLevel.V0_5) == finding
+    assert isinstance(apply_gates(finding, CompatibilityLevel.V0_4), StatusAdvice)

@@ -83,11 +83,11 @@ async def test_suggested_command_shows_every_kind_of_failed_request(shop, has_gr
     assert [code for code in (0, 200, 502) if is_match(LogRecord(1, status=code), wanted)] == shown
 
 
-@pytest.mark.parametrize("level", ["0.3.0", "0.4.0"])
-async def test_requests_that_a_new_leader_has_not_judged_are_unknown(shop, level):
+@pytest.mark.parametrize(("level", "reasons"), [("0.4.0", []), ("0.5.0", ["incomplete"])])
+async def test_requests_that_a_new_leader_has_not_judged_are_unknown(shop, level, reasons):
     (cluster,) = shop.view.clusters
     await shop.put(replace(cluster, compatibility_level=CompatibilityLevel(level)))
 
     problems = shop.inspect(is_traffic_unjudged=True).Problems
 
-    assert [finding.Reason for finding in problems if finding.IsUnknown] == ["incomplete"]
+    assert [finding.Reason for finding in problems if finding.IsUnknown] == reasons

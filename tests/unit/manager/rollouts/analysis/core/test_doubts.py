@@ -127,3 +127,11 @@ def test_exceeded_limit_is_undecided_until_it_fails_at_the_end_of_the_step() -> 
 
     assert list_undecided(canary.analyzer) == ["max-errors"]
     assert canary.analyzer.end_step().failure.startswith("max-errors")
+
+
+def test_slow_canary_with_few_requests_ends_its_step_at_an_older_level() -> None:
+    canary = Canary(50)
+    canary.analyzer.may_be_undecided = False
+    canary.run(5, SLOW)
+
+    assert (canary.analyzer.end_step(), list_undecided(canary.analyzer)) == (Verdict(), [])

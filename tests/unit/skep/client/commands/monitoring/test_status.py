@@ -145,7 +145,8 @@ def test_evidence_that_is_about_to_arrive_is_awaited(monkeypatch, capsys):
     monkeypatch.setattr(status, "_EVIDENCE_POLL_S", 0)
     monkeypatch.setattr(status, "_EVIDENCE_WAIT_S", 600)
 
-    assert run_scripted([build_response(SILENT_NODE), build_response()], "status") == 0
+    responses = [build_response(SILENT_NODE), build_response()]
+    assert run_scripted(responses, "status", level="0.5.0") == 0
 
     assert "Nothing is wrong." in capsys.readouterr().out
 
@@ -161,12 +162,20 @@ def test_evidence_that_is_about_to_arrive_is_awaited(monkeypatch, capsys):
         ),
     ],
 )
-def test_missing_evidence_fails_at_every_level(monkeypatch, capsys, is_grouped, expected):
+def test_missing_evidence_fails(monkeypatch, capsys, is_grouped, expected):
     monkeypatch.setattr(status, "_EVIDENCE_WAIT_S", 0)
     checks = [{"Name": "services", "State": "unknown"}]
     response = build_response(SILENT_NODE, UNKNOWN_TASKS, IsGrouped=is_grouped, Checks=checks)
 
-    assert run_scripted([response], "status") == 1
+    assert run_scripted([response], "status", level="0.5.0") == 1
 
     words = " ".join(capsys.readouterr().out.split())
     assert words == f"Nodes: 2. Services: 1. {expected} Nothing is changing."
+
+
+@pytest.mark.parametrize(("reason", "code"), [("node-disconnected", 0), ("check-failed", 1)])
+def test_older_level_fails_only_for_a_check_that_cannot_run(reason, code):
+    checks = [{"Name": "services", "State": "unknown"}]
+    response = build_response(SILENT_NODE | {"Reason": reason}, Checks=checks)
+
+    assert run_scripted([response], "status", level="0.4.0") == code
