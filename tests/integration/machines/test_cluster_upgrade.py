@@ -1,6 +1,7 @@
 """`skep cluster upgrade` from each release, on booted systems under steady requests."""
 
 import json
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -11,9 +12,11 @@ from skep.process.version import installed_version
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.machines.fleet import boot_fleet
 from tests.integration.machines.old_releases import build_old_package, install_release
+from tests.integration.machines.released_client import format_wheel_address, publish
 from tests.integration.node.debian import package_for
 from tests.integration.node.images import busybox_archive
 from tests.manual.pages import example
+from tests.support.release import build_release
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1800)]
@@ -185,3 +188,27 @@ def test_upgrade_builds_the_package_in_the_clone(version):
         fleet.run(f"skep cluster verify {backup} --key-file {backup.with_suffix('.key')}")
         again = fleet.run(example("upgrade.md", "cluster"))
         assert (list_installed_nodes(again), again.splitlines()[-1]) == ([], DONE)
+
+
+def test_upgrade_with_the_clients_wheel_takes_the_package_from_the_release():
+    release = build_release()
+    wheel = "https://example.com/skep/0.6.0/skep_client-0.6.0-py3-none-any.whl#sha256=DIGEST"
+    with (
+        old_cluster("0.5.0", "debian12", "debian12", managers=1) as fleet,
+        publish(fleet, release) as list_requests,
+    ):
+        spec = get_swarm_spec(fleet.servers[0])
+        fleet.variables |= {
+            "PIPX_HOME": str(fleet.home / "pipx"),
+            "PIPX_BIN_DIR": str(fleet.home / "bin"),
+            "PIPX_DEFAULT_PYTHON": sys.executable,
+        }
+        fleet.run(example("upgrade.md", "wheel", {wheel: format_wheel_address(release)}))
+
+        with undisturbed(fleet):
+            output = fleet.run(FROM_OLD_RELEASE, timeout_s=1200)
+
+        assert f"{release.package().name} (signature verified)" in output
+        assert [name for name in list_requests() if ".deb" in name] == [release.package().name]
+        assert list_installed_nodes(output) == ["node2", "node1"]
+        check_upgraded(fleet, spec)
