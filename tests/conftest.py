@@ -12,6 +12,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 from tests.support.examples import IS_LONG, scaled
+from tests.support.forking.launcher import LAUNCHER
 from tests.support.source_packages import import_source
 
 pytest_plugins = [
@@ -60,6 +61,17 @@ def shared_swarm():
 
     with closing(SharedSwarm()) as swarm:
         yield swarm
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Fork the test's daemons and managers, unless its file or the run asks for real starts."""
+    needs_real_start = getattr(getattr(item, "module", None), "NEEDS_REAL_START", False)
+    LAUNCHER.is_enabled = not (needs_real_start or os.environ.get("SKEP_TEST_REAL_STARTS"))
+
+
+def pytest_unconfigure() -> None:
+    LAUNCHER.close()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

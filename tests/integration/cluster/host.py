@@ -13,6 +13,7 @@ from typing import Any
 
 from tests.integration.cluster.lan import Lan, descendants, kill_all, read_cmdline, run
 from tests.integration.node.node import Node
+from tests.support.forking.launcher import is_stub
 
 _CHUNK = 1 << 16
 
@@ -77,7 +78,8 @@ class Host(Node):
         """Return the PID of the local manager, or None if none runs."""
         assert self.process is not None
         for pid in descendants([self.process.pid]):
-            if b"manager" in read_cmdline(pid).split(b"\0"):
+            command_line = read_cmdline(pid)
+            if b"manager" in command_line.split(b"\0") and not is_stub(command_line):
                 return pid
         return None
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import ClassVar
 
 from tests.integration.cluster.shaping import LinkShape, shaped_link
+from tests.support.forking.launcher import find_forked_program
 from tests.support.waiting import read_process_state, wait_until
 
 _PREFIX = "10.231.0."
@@ -246,7 +247,7 @@ def read_cmdline(pid: int) -> bytes:
 
 
 def descendants(pids: Iterable[int]) -> list[int]:
-    """Return these processes and all their descendants."""
+    """Return these processes and all their descendants. A forked program counts as its stub's."""
     children: dict[int, list[int]] = {}
     for pid in _all_pids():
         with suppress(FileNotFoundError, ProcessLookupError):
@@ -259,4 +260,6 @@ def descendants(pids: Iterable[int]) -> list[int]:
         if pid not in visited:
             visited[pid] = None
             pending += children.get(pid, [])
+            if program := find_forked_program(pid):
+                pending.append(program)
     return list(visited)

@@ -41,6 +41,7 @@ from tests.support.waiting import wait_until
 HOSTS = 5
 MANAGERS = 3
 NEEDS_NEW_SWARM = True
+NEEDS_REAL_START = True  # a test measures memory
 
 # A node that stalls for this long must count as slow, not as down.
 STALL_S = 3.0

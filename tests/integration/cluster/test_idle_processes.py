@@ -19,6 +19,7 @@ pytestmark = pytest.mark.slow
 
 HOSTS = 2
 NEEDS_NEW_SWARM = True
+NEEDS_REAL_START = True  # a forked process has a stub beside it
 
 STACK = """
 services:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.api.access.principal import SYSTEM, Principal, encode_principal
+from tests.support.forking.launcher import LAUNCHER, ForkedProcess
 from tests.support.ports import free_port
 from tests.support.waiting import wait_for_process
 
@@ -62,7 +63,7 @@ class ManagerProcess:
 
     directory: Path
     port: int = field(default_factory=free_port)
-    process: subprocess.Popen[bytes] | None = None
+    process: subprocess.Popen[bytes] | ForkedProcess | None = None
     module: str = "manager"
     release: Path | None = None
 
@@ -85,14 +86,13 @@ class ManagerProcess:
         """Start the manager with `orders` on stdin; return its first stdout line, decoded."""
         self.directory.mkdir(parents=True, exist_ok=True)
         with (self.directory / "log").open("ab") as log:
-            self.process = subprocess.Popen(
+            self.process = LAUNCHER.start(
                 self._command(flags),
+                may_fork=self.process is None and self.release is None,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
                 cwd=self.release,
-                # The kernel divides CPU time among sessions, and each container has its own.
-                start_new_session=True,
             )
         assert self.process.stdin is not None
         with suppress(BrokenPipeError):

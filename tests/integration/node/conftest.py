@@ -56,7 +56,9 @@ def with_busybox(node: Node) -> Iterator[Node]:
 @pytest.fixture(scope="session")
 def shared_daemon() -> Iterator[Node]:
     """Share one daemon with the busybox image across the test session."""
-    with with_busybox(new_node()) as node:
+    node = new_node()
+    node.may_fork = False  # tests measure its memory
+    with with_busybox(node):
         yield node
 
 

@@ -19,6 +19,7 @@ from docker.client import DockerClient
 
 from skep.client.connection.api_client import connect_socket
 from tests.support import xdist_worker
+from tests.support.forking.launcher import LAUNCHER, ForkedProcess
 from tests.support.waiting import TIMEOUT_SCALE, wait_for_process
 
 
@@ -36,12 +37,16 @@ def answers_ping(path: Path) -> bool:
 
 @dataclass
 class Node:
-    """One `skep daemon`. `name` (at most 8 characters) makes its bridge and table unique."""
+    """One `skep daemon`. `name` (at most 8 characters) makes its bridge and table unique.
+
+    With `may_fork`, its first start comes from a fork server. A restart is always real.
+    """
 
     root: Path
     name: str
     flags: Sequence[str] = ()
-    process: subprocess.Popen[bytes] | None = field(default=None, init=False)
+    process: subprocess.Popen[bytes] | ForkedProcess | None = field(default=None, init=False)
+    may_fork: bool = field(default=True, init=False)
 
     def __post_init__(self) -> None:
         """Create the configuration file, which `--config-file` requires to exist."""
@@ -83,9 +88,9 @@ class Node:
         """Start the daemon and return when it answers a ping."""
         self.root.mkdir(parents=True, exist_ok=True)
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(
-                self.command,
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
+            self.process = LAUNCHER.start(
+                self.command, may_fork=self.may_fork and self.process is None,
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
             )  # fmt: skip
         self._wait_until_responding()
 
