@@ -19,6 +19,7 @@ from agent.secrets.leases import delivery
 from agent.secrets.leases.task_leases import TaskLeases, VaultPool, revoke_all
 from agent.secrets.notices import TaskNotices
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Internal, SkepError
 from skep.api.labels.identity_token import parse_token_settings
 from skep.api.labels.table.privileges import IDENTITY_AUDIENCE
@@ -52,9 +53,10 @@ class TaskCredentials:
         clock: Clock,
         random: RandomSource,
         on_notice: Callable[[str], None],
+        get_level: Callable[[], CompatibilityLevel],
     ) -> None:
         self.issuer = TokenIssuer(clock)
-        self._env = CredentialsEnv(files, clock, random, self.issuer.issue, self._spawn)
+        self._env = CredentialsEnv(files, clock, random, self.issuer.issue, self._spawn, get_level)
         self._on_notice = on_notice
         self._task_entries: dict[str, _TaskEntry] = {}
         self._group: asyncio.TaskGroup | None = None

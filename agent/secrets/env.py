@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from agent.executor.task_storage import CredentialFiles
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
@@ -39,3 +40,4 @@ class CredentialsEnv:
     random: RandomSource
     issue_token: Callable[[str, str, int], Awaitable[IdentityToken]]
     spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[SkepError | None]]
+    get_compatibility_level: Callable[[], CompatibilityLevel]

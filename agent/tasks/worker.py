@@ -128,7 +128,11 @@ class TaskWorker:
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
         self._credentials = TaskCredentials(
-            env.credential_files, env.clock, env.random, self._report_again
+            env.credential_files,
+            env.clock,
+            env.random,
+            self._report_again,
+            env.get_compatibility_level,
         )
         self._file_builder = TaskFileBuilder(
             env.node, self._credentials, self._on_secrets_resolved, env.get_compatibility_level

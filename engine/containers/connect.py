@@ -67,7 +67,7 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
         record = env.store.get(container.id)
         check_networks_can_change(record)
         check_endpoint_settings(env.networks, network, settings)
-        check_link_local_addresses(settings)
+        check_link_local_addresses(settings, env.settings.compatibility_level)
         if set(record.requested_endpoints) == {"none"}:
             raise NoneNetworkConflict
         name = env.networks.store.reference(network)

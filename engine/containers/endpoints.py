@@ -10,7 +10,11 @@ from engine.containers.core.create_checks import joined_container
 from engine.containers.core.ignored_options import list_ignored_endpoint_options
 from engine.containers.env import ContainersEnv
 from engine.networks.dns_names import DEFAULT_BRIDGE
-from engine.networks.endpoint import check_endpoint_settings, check_link_local_addresses
+from engine.networks.endpoint import (
+    check_endpoint_settings,
+    check_link_local_addresses,
+    list_link_local_errors,
+)
 from engine.networks.record import LOCAL
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.types.containers import ContainerConfig, HostConfig
@@ -46,7 +50,7 @@ def resolve_endpoints(
     name, first = next(iter(endpoints.items()))
     endpoints[name] = replace(first, MacAddress=first.MacAddress or config.MacAddress or "")
     for name, settings in endpoints.items():
-        check_link_local_addresses(settings)
+        check_link_local_addresses(settings, env.settings.compatibility_level)
         _check_endpoint(env, name, settings)
     return endpoints
 
@@ -57,6 +61,7 @@ def list_endpoint_warnings(
     """Return a warning for each endpoint setting that the network driver ignores."""
     warnings = []
     for name, settings in endpoints.items():
+        warnings += list_link_local_errors(settings)  # refused from the level 0.4.0
         network = env.networks.store.find(name)
         if network is not None and not network.is_remote and name not in {"host", "none"}:
             warnings += list_ignored_endpoint_options(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +28,7 @@ from engine.runtime.core.oci_limits import block_device_paths
 from engine.runtime.core.oci_mounts import SpecMount
 from engine.runtime.core.oci_spec import HOST, Namespaces, SpecInput, build_spec
 from engine.runtime.core.users import ProcessUser, resolve_user
+from skep.api.behavior_changes.v0_4 import INVALID_CONTAINER_OPTIONS
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.containers import HostConfig
 
@@ -128,7 +129,7 @@ async def gather_spec_input(
         shm_size=settings.default_shm_size,
         host_devices=await env.kernel.list_devices() if host_config.Privileged else (),
         devices=[
-            (mapping, await env.kernel.find_devices(mapping.PathOnHost))
+            (mapping, await _find_mapped_devices(env, mapping.PathOnHost))
             for mapping in host_config.Devices or []
         ],
         block_devices=await lookup_block_devices(env, record.host_config),
@@ -243,6 +244,11 @@ async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
             )
         # A private bind is harmless: removing a mount point on the host also detaches its copies.
         log.warning("container.bind_stays_private", source=mount.source)
+
+
+async def _find_mapped_devices(env: ContainersEnv, path: str) -> Sequence[Device]:
+    may_be_empty = INVALID_CONTAINER_OPTIONS.is_disabled_at(env.settings.compatibility_level)
+    return await env.kernel.find_devices(path, may_be_empty=may_be_empty)
 
 
 async def lookup_block_devices(env: ContainersEnv, host_config: HostConfig) -> dict[str, Device]:

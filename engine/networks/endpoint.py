@@ -16,6 +16,8 @@ from engine.networks.link import to_link_local_cidr
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.runtime.core.sysctls import endpoint_sysctls
 from skep.api.addresses import AddressOutside, AddressTaken, Subnet, SubnetFull
+from skep.api.behavior_changes.v0_4 import INVALID_CONTAINER_OPTIONS
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.ids import new_id
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
@@ -97,11 +99,19 @@ def check_endpoint_settings(
     env.drivers.for_network(network).check(network, requested)
 
 
-def check_link_local_addresses(requested: EndpointSettings) -> None:
+def check_link_local_addresses(requested: EndpointSettings, level: CompatibilityLevel) -> None:
     """Reject a new endpoint whose `LinkLocalIPs` are not link-local. Errors: InvalidArgument."""
+    errors = list_link_local_errors(requested)
+    if errors and not INVALID_CONTAINER_OPTIONS.is_disabled_at(level):
+        raise InvalidArgument(errors[0])
+
+
+def list_link_local_errors(requested: EndpointSettings) -> list[str]:
+    """Return a message about the first of `LinkLocalIPs` that is not link-local, if any."""
     for address in (requested.IPAMConfig or EndpointIPAMConfig()).LinkLocalIPs or ():
         if not to_link_local_cidr(address):
-            raise InvalidArgument(f"provided link local IP is not link local: {address[:64]}")
+            return [f"provided link local IP is not link local: {address[:64]}"]
+    return []
 
 
 def release_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:

@@ -25,12 +25,14 @@ from manager.state.core.table_types import T, Table
 from manager.state.core.tables import CONFIGS, SECRETS, SYNC_PROBLEMS
 from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
+from manager.state.queries.compatibility import is_change_disabled
 from skep.api.access.identity import UserIdentity, identify
 from skep.api.access.operation import AccessLevel, Operation, Resource
 from skep.api.access.principal import PrincipalKind
 from skep.api.access.request import AccessRequest, AuditAnnotations, ObjectChange
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.behavior_changes.v0_4 import LOCKOUTS
 from skep.api.errors import SkepError
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.principals import get_access_request, get_annotations, get_operation, get_rights
@@ -184,11 +186,14 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, access: AccessRequ
         or Arguments(parse_pairs(access.query)).strict_boolean("force")
     ):
         return env
+    checks_only_grants = is_change_disabled(env.store.view(), LOCKOUTS)
+    if checks_only_grants and operation.name not in ("AccessPolicyApply", "GrantDelete"):
+        return env
     if principal.kind is PrincipalKind.UNVERIFIED:  # relayed by an older daemon; matches no grant
         identity = UserIdentity(f"unverified {principal.name}")
     else:
         identity = identify(principal, enforcer.source, env.store.now_ns() / SECOND_NS)
-    has_logged_in = bool(principal.credential_id)
+    has_logged_in = bool(principal.credential_id) and not checks_only_grants
     check = partial(run_without_lockout, identity=identity, has_logged_in=has_logged_in)
     return replace(env, store=CheckedStore(env.store, check))
 

@@ -54,6 +54,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.local_images import list_older_node_ids
 from manager.state.queries.secret_versions import list_versions
 from manager.state.queries.stacks import find_latest
@@ -61,7 +62,7 @@ from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, VOLUME_HOMES
+from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, PLANS_DURING_DEPLOYS, VOLUME_HOMES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
 from skep.api.labels.table.rollouts import ROLLOUT_BAKE
@@ -125,7 +126,10 @@ async def plan_stack(env: RolloutsEnv, request: StackDeployRequest) -> StackPlan
     try:
         check_idle(view, request.Spec.Name, may_replace=bool(find_replaced(view, request)))
     except (DeployInProgress, JobInProgress) as error:
-        plan = replace(plan, Errors=[error.message, *plan.Errors])
+        if is_change_disabled(view, PLANS_DURING_DEPLOYS):
+            plan = replace(plan, Warnings=[error.message, *plan.Warnings])
+        else:
+            plan = replace(plan, Errors=[error.message, *plan.Errors])
     if env.rights is UNRESTRICTED:
         return plan
     return replace(plan, Errors=[hide_service_names(e, view, env.rights) for e in plan.Errors])

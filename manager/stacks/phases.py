@@ -32,11 +32,12 @@ from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.releases import record_release
 from manager.state.queries.secret_versions import T, get_current_since_ns, get_original_name
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
-from skep.api.behavior_changes.v0_4 import IMAGE_PHASE
+from skep.api.behavior_changes.v0_4 import IMAGE_PHASE, JOB_PHASES
 from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.labels.table.services import Condition
 from skep.api.types.assignments import Confinement
@@ -66,6 +67,10 @@ def divide_into_steps(
     names = [c.Name for c in changeset.changes if c.Kind == "service" and c.Action != "remove"]
     changed = {name: services[name] for name in names}
     graph = build_graph(changeset.stack, [service.spec for service in services.values()])
+    has_phases = changeset.defaults.includes(IMAGE_PHASE) or changeset.cleaning
+    if not has_phases and is_change_disabled(tx, JOB_PHASES):
+        # A job may need a change that it does not declare, so only the tasks wait for it.
+        graph = replace(graph, gates=frozenset())
     if tx.schema < FIELDS[StackRevision]["next_steps"]:
         return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     # Also wait for gate jobs that an earlier deploy or another command has left running.
@@ -73,7 +78,6 @@ def divide_into_steps(
     running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
     names = [*changed, *(job.spec.Name for job in running)]
     steps = [*_plan_data_step(changeset), *order_cleaning_steps(graph, names, changeset.cleaning)]
-    has_phases = changeset.defaults.includes(IMAGE_PHASE) or changeset.cleaning
     if not baseline.services and (len(steps) == 1 or not has_phases):
         # Write everything at once: no earlier release is at risk, and scripts expect the services
         # to exist as soon as the deploy returns.

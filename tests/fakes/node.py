@@ -379,7 +379,7 @@ class _Kernel:
     async def list_devices(self) -> Sequence[Device]:
         return []
 
-    async def find_devices(self, path: str) -> Sequence[Device]:
+    async def find_devices(self, path: str, *, may_be_empty: bool = False) -> Sequence[Device]:
         return [Device(path, "c", 1, 3)]
 
     def is_slice_active(self, path: str) -> bool:

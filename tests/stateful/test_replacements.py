@@ -9,11 +9,14 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core.credentials import check_credentials
 from manager.monitoring.overview.core.deploys import check_update
+from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import mark_paused
+from manager.swarm.update import set_level
 from manager.tasks.render import to_api
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.resources import ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import StackDeployRequest, StackSpec
@@ -297,3 +300,73 @@ def test_drain_keeps_a_task_whose_replacement_cannot_be_prepared(cluster: Operat
     cluster.wait(10)
 
     assert (serving, cluster.status(old.node_id).State) == ([old.id], "complete")
+
+
+def take_early_stops(cluster: Operator) -> list[str]:
+    """Return and forget the services whose tasks stopped before a replacement was ready."""
+    violations = cluster.disruptions.violations
+    early = [text for text in violations if text.endswith("before its replacement was ready")]
+    violations[:] = [text for text in violations if text not in early]
+    return sorted(text.partition(".")[0] for text in early)
+
+
+@pytest.mark.parametrize(
+    ("level", "count", "state"),
+    [(CompatibilityLevel.V0_3, 0, "complete"), (CompatibilityLevel.V0_4, 1, "moving")],
+)
+def test_older_level_drains_the_last_task(
+    cluster: Operator, level: CompatibilityLevel, count: int, state: str
+) -> None:
+    cluster.call(set_level(cluster.env, level))
+    create_beside_paused_nodes(cluster)
+
+    cluster.drain("w1")
+    cluster.wait(10)
+
+    assert (len(cluster.running()), cluster.status("w1").State) == (count, state)
+    assert take_early_stops(cluster) == ([] if count else ["web"])
+
+
+@pytest.mark.parametrize(
+    ("level", "node_ids"),
+    [(CompatibilityLevel.V0_3, ["w2", "w1"]), (CompatibilityLevel.V0_4, ["w1", "w2"])],
+)
+def test_older_level_lets_two_services_swap_their_full_nodes(
+    cluster: Operator, level: CompatibilityLevel, node_ids: list[str]
+) -> None:
+    def place(name: str, node_id: str) -> ServiceSpec:
+        placement = Placement(Constraints=[f"node.id=={node_id}"])
+        return replace(spec(replicas(1), Resources=RESERVED, Placement=placement), Name=name)
+
+    cluster.call(set_level(cluster.env, level))
+    cluster.create(place("a", "w1"))
+    cluster.create(place("b", "w2"))
+
+    for name, node_id in ("a", "w2"), ("b", "w1"):
+        version = cluster.service(name).meta.version_index
+        cluster.call(update_service(cluster.env, name, version, place(name, node_id)))
+    cluster.wait(30)
+
+    assert [task.node_id for name in "ab" for task in cluster.running(name)] == node_ids
+    assert take_early_stops(cluster) == (["a", "b"] if level is CompatibilityLevel.V0_3 else [])
+
+
+def test_older_level_stops_a_service_by_a_constraint_that_no_node_meets(cluster: Operator) -> None:
+    cluster.call(set_level(cluster.env, CompatibilityLevel.V0_3))
+    cluster.create(spec(replicas(1)))
+
+    cluster.update(spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==b"])))
+    cluster.wait(15)
+
+    assert (cluster.running(), take_early_stops(cluster)) == ([], ["web"])
+
+
+def test_older_level_stops_no_task_for_a_passing_fault(cluster: Operator) -> None:
+    cluster.call(set_level(cluster.env, CompatibilityLevel.V0_3))
+    cluster.create(spec(replicas(1), Placement=ON_W1))
+    cluster.call(cluster.leader.change_node("w1", mark_paused))
+
+    update_image(cluster)
+    cluster.wait(15)
+
+    assert list_images(cluster) == ["a"]

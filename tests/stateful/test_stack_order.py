@@ -12,7 +12,9 @@ from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.rollback import roll_back_stack
+from manager.swarm.update import set_level
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackRequest, StackSpec
@@ -236,3 +238,16 @@ def test_streams_are_awaited_in_old_stacks_updates_or_by_the_label(
         results.append(compute_drain_policy(shop.view, old.id).waits_for_streams)
 
     assert tuple(results) == expected
+
+
+def test_streams_are_awaited_in_a_rollback_at_an_older_level(shop: Shop) -> None:
+    shop.call(set_level(shop.env, CompatibilityLevel.V0_3))
+    for version in "12":
+        shop.deploy(version, replace(WEB, Labels=HTTP), Defaults=StackDefaults.V0_3)
+        shop.wait(10)
+    (old,) = shop.running("shop_web")
+
+    shop.roll_back()
+    shop.wait(10)
+
+    assert compute_drain_policy(shop.view, old.id).waits_for_streams

@@ -181,7 +181,8 @@ class TaskLeases:
             response = await client.write(lease.token, request.path, dict(request.params))
         else:
             response = await client.read(lease.token, *split_query(request.path))
-        return machine.activate(lease, response, now_s, epoch_s, self.env.random())
+        level = self.env.get_compatibility_level()
+        return machine.activate(lease, response, now_s, epoch_s, self.env.random(), level)
 
     async def _perform(self, action: LeaseAction, lease: Lease) -> None:
         if action is LeaseAction.FORGET:

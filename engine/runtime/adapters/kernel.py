@@ -58,9 +58,9 @@ class LinuxKernel:
         """Return every device node below /dev, for a privileged container."""
         return await asyncio.to_thread(_walk_devices, "/dev")
 
-    async def find_devices(self, path: str) -> Sequence[Device]:
+    async def find_devices(self, path: str, *, may_be_empty: bool = False) -> Sequence[Device]:
         """Return the device at a host path, or all devices below a directory."""
-        return await asyncio.to_thread(_find_devices, path)
+        return await asyncio.to_thread(_find_devices, path, may_be_empty=may_be_empty)
 
     async def binfmt_handlers(self) -> Sequence[str]:
         """Return the text of each binfmt_misc entry; none if binfmt_misc is not mounted."""
@@ -181,14 +181,14 @@ def _read(path: str | Path) -> str:
         return ""
 
 
-def _find_devices(path: str) -> list[Device]:
+def _find_devices(path: str, *, may_be_empty: bool) -> list[Device]:
     try:
         resolved = os.path.realpath(path, strict=True)
         info = os.stat(resolved)
     except OSError as error:
         reason = (error.strerror or "").lower()
         raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": {reason}') from error
-    if stat.S_ISDIR(info.st_mode) and (devices := _walk_devices(resolved)):
+    if stat.S_ISDIR(info.st_mode) and ((devices := _walk_devices(resolved)) or may_be_empty):
         return [
             structs.replace(node, path=path + node.path.removeprefix(resolved)) for node in devices
         ]

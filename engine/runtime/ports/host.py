@@ -97,10 +97,11 @@ class Kernel(Protocol):
     async def list_devices(self) -> Sequence[Device]:
         """Return every device node below /dev, for a privileged container."""
 
-    async def find_devices(self, path: str) -> Sequence[Device]:
+    async def find_devices(self, path: str, *, may_be_empty: bool = False) -> Sequence[Device]:
         """Return the device at a host path, or all devices below a directory.
 
         The returned devices have their paths on the host.
+        may_be_empty:  accept a directory without devices.
         Errors:  InvalidArgument if there is none: `error gathering device information while adding
                  custom device "PATH": no such file or directory`.
         """

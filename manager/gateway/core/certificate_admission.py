@@ -25,7 +25,9 @@ from manager.gateway.core.wildcards import is_wildcard, load_wildcards
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.specs_in_use import specs_in_use
+from skep.api.behavior_changes.v0_4 import MISSING_INTERMEDIATES
 from skep.api.errors import InvalidArgument
 from skep.api.labels.certificate import CertificateSettings, get_certificate_settings
 from skep.api.labels.table.cluster import ACME_DNS
@@ -53,7 +55,7 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     if certificate.bundle is None and is_label_changed:
         raise HTTP_CERTIFICATE.error(certificate.error_message)
     replaced = _load_current_bundle(tx, stored, settings) if stored and is_label_changed else None
-    if regression := _describe_regression(certificate, replaced, tx.now_ns):
+    if regression := _describe_regression(tx, certificate, replaced):
         raise HTTP_CERTIFICATE.error(regression)
     return warnings + _list_certificate_warnings(certificate, replaced, tx.now_ns)
 
@@ -74,7 +76,7 @@ def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str]
         if certificate.bundle is None:
             problem = certificate.error_message
         else:
-            problem = _describe_regression(certificate, replaced, tx.now_ns)
+            problem = _describe_regression(tx, certificate, replaced)
         if problem:
             raise InvalidArgument(
                 f"service '{service.spec.Name}' cannot use this content for HTTPS: {problem}"
@@ -132,11 +134,12 @@ def _load_current_bundle(
 
 
 def _describe_regression(
-    certificate: SecretCertificate, replaced: CertificateBundle | None, now_ns: int
+    tx: Transaction, certificate: SecretCertificate, replaced: CertificateBundle | None
 ) -> str:
     if replaced is None or certificate.bundle is None:
         return ""
-    reason = find_regression(replaced, certificate.bundle, now_ns)
+    needs_chain = not is_change_disabled(tx, MISSING_INTERMEDIATES)
+    reason = find_regression(replaced, certificate.bundle, tx.now_ns, needs_full_chain=needs_chain)
     return reason and (
         f"the certificate in {certificate.location} {reason}, and would replace one that works"
     )

@@ -10,7 +10,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import has_stack_default
 from skep.api.behavior_changes.v0_3 import TRAEFIK_DELAY
-from skep.api.behavior_changes.v0_4 import STREAMS_AT_STOP
+from skep.api.behavior_changes.v0_4 import STREAMS_AT_STOP, STREAMS_IN_ROLLBACKS
 from skep.api.labels.http import http_settings
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http import HTTP_DRAIN
@@ -54,12 +54,15 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
         return DrainPolicy(timeout_s=timeout_ns / SECOND_NS, waits_for_streams=False)
     has_default = not is_change_disabled(view, TRAEFIK_DELAY)
     delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec, has_default=has_default)
+    cuts_streams = has_stack_default(view, service.spec, STREAMS_AT_STOP) or (
+        is_rolled_back and not is_change_disabled(view, STREAMS_IN_ROLLBACKS)
+    )
     return DrainPolicy(
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / SECOND_NS,
         timeout_s=0 if settings is None else settings.drain_ns / SECOND_NS,
         waits_for_streams=settings is None
         or HTTP_DRAIN.is_set(service.spec.Labels)
-        or not (is_rolled_back or has_stack_default(view, service.spec, STREAMS_AT_STOP)),
+        or not cuts_streams,
     )
 
 

@@ -44,15 +44,20 @@ def list_caveats(bundle: CertificateBundle) -> list[str]:
     return list(_iter_caveats(bundle, _parse_chain(bundle.pem)))
 
 
-def find_regression(old: CertificateBundle, new: CertificateBundle, now_ns: int) -> str:
-    """Return why clients that accept `old` would certainly reject `new`, or ""."""
+def find_regression(
+    old: CertificateBundle, new: CertificateBundle, now_ns: int, *, needs_full_chain: bool
+) -> str:
+    """Return why clients that accept `old` would reject `new`, or "".
+
+    needs_full_chain:  count a missing intermediate, although the clients may have it.
+    """
     if old.pem == new.pem or list_defects(old, now_ns):
         return ""
     if defects := list_defects(new, now_ns):
         return defects[0]
     old_chain, new_chain = _parse_chain(old.pem), _parse_chain(new.pem)
     intermediates = [c.subject for c in old_chain[1:] if not _is_self_issued(c)]
-    if intermediates and _lacks_issuer(new_chain):
+    if needs_full_chain and intermediates and _lacks_issuer(new_chain):
         leaf = new_chain[0]
         if leaf.issuer in intermediates or _has_issuer_url(leaf):
             return "lacks the intermediate certificate (use the full chain)"

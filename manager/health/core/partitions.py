@@ -11,6 +11,8 @@ from manager.allocator.core.network_keys import is_encrypted
 from manager.health.core.graph import blame_nodes, build_links
 from manager.scheduler.core.partitions import NO_PARTITIONED_NODES, PartitionedNodes
 from manager.state.core.query import View
+from manager.state.queries.compatibility import is_change_disabled
+from skep.api.behavior_changes.v0_4 import PARTITIONED_NODES
 from skep.api.types.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeState
 
@@ -20,8 +22,12 @@ CLEAR_DELAY_S: Final = 5.0
 
 
 def find_partitioned_nodes(view: View, reports: Mapping[str, HealthReport]) -> PartitionedNodes:
-    """Return the ready nodes that are blamed for paths with total packet loss."""
-    if not any(report.broken_paths for report in reports.values()):
+    """Return the ready nodes that are blamed for paths with total packet loss.
+
+    Below the level 0.4.0 there are none, since a task with an overlay address may use no tunnel.
+    """
+    has_broken_paths = any(report.broken_paths for report in reports.values())
+    if not has_broken_paths or is_change_disabled(view, PARTITIONED_NODES):
         return NO_PARTITIONED_NODES
     ready_ids = {node.id for node in view.nodes.scan() if node.status.State == NodeState.READY}
     reports = {node_id: reports[node_id] for node_id in reports.keys() & ready_ids}

@@ -14,6 +14,7 @@ from typing import Final
 
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.failover import may_overlap, may_serve_until_replaced
+from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.restart import is_delayed
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
@@ -93,7 +94,7 @@ def hand_over(draft: ServiceDraft) -> None:
     stoppable = [
         old
         for old, new in list_handovers(draft, draft.tasks)
-        if can_start(draft, old, new)
+        if (can_start(draft, old, new) or _may_stop_without_node(draft, old, new))
         and not (new.drained_node_id and is_moving_tasks(draft.nodes.get(old.node_id)))
     ]
     max_stops = budget.count_update_stops(draft) if stoppable else None
@@ -115,6 +116,22 @@ def can_start(draft: ServiceDraft, old: Task, new: Task) -> bool:
     node = draft.nodes.get(new.node_id)
     is_prepared = new.status.State is TaskState.READY and not is_delayed(draft, new)
     return is_prepared and node is not None and node.status.State == NodeState.READY
+
+
+def _may_stop_without_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
+    """Return whether an old compatibility level stops a task whose replacement has no node.
+
+    Two services may swap their nodes or host ports, and a constraint that no node meets may be
+    meant to stop a service. A node's passing fault stops nothing at any level.
+    """
+    if not draft.view.stops_without_node or not is_refused_by_scheduler(new) or not is_healthy(old):
+        return False
+    node = draft.nodes.get(old.node_id)
+    if node is None or node.status.State != NodeState.READY or draft.is_held(new.spec_version):
+        return False
+    service = draft.service_for(new)
+    has_eligible_node = any(meets_constraints(service, other) for other in draft.nodes.values())
+    return _lacks_capacity(new) or not has_eligible_node
 
 
 def explain_wait(draft: ServiceDraft, new: Task) -> str:

@@ -10,7 +10,9 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.task_groups import count_matching, group_tasks
+from skep.api.behavior_changes.v0_4 import FORCED_RUNS
 from skep.api.labels.table.services import (
     SCHEDULE_OVERLAP,
     OverlapPolicy,
@@ -64,11 +66,14 @@ def run_if_forced(tx: Transaction, old: Service, new: Service) -> tuple[Service,
     run = new.job
     if run is None or (schedule := find_schedule(new)) is None:
         return new, []
-    if new.spec.TaskTemplate.ForceUpdate <= old.spec.TaskTemplate.ForceUpdate:
+    is_forced = new.spec.TaskTemplate.ForceUpdate > old.spec.TaskTemplate.ForceUpdate
+    is_disabled = is_change_disabled(tx, FORCED_RUNS)
+    if is_disabled or not is_forced:
         is_changed = (
             old.spec.TaskTemplate != new.spec.TaskTemplate or old.spec.Mode != new.spec.Mode
         )
         warning = "the job has a schedule, so it does not run now: --force starts a run"
+        warning += f" from the compatibility level {FORCED_RUNS.level}" if is_disabled else ""
         return new, [warning] if is_changed else []
     if schedule.overlap is not OverlapPolicy.REPLACE and has_active_run(tx, old):
         return new, [

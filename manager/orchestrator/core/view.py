@@ -40,6 +40,10 @@ class ServiceView(Struct, frozen=True, kw_only=True):
                          the order.
     may_hand_over:       an old task may run until its replacement can start (handover.py), since
                          all managers support the `replaced_task_id` field.
+    stops_without_node:  the compatibility level lets an update stop a task whose replacement lacks
+                         room, or meets no node's constraints.
+    drains_last_task:    the compatibility level lets a drain stop the last available task, although
+                         its replacement has no node.
     has_new_defaults:    the service's stack uses the 0.4.0 defaults.
     defaults_to_start_first:
                          updates are start-first unless the service sets an order.
@@ -79,6 +83,8 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     may_store_crashes: bool = True
     drains_stop_first: bool = False
     may_hand_over: bool = True
+    stops_without_node: bool = False
+    drains_last_task: bool = False
     has_new_defaults: bool = False
     defaults_to_start_first: bool = False
     waits_for_ports: bool = False

@@ -28,7 +28,9 @@ from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
+from manager.state.queries.compatibility import is_change_disabled
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.behavior_changes.v0_4 import UNSTABLE_SECRETS
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.table.vault import VAULT_MODE
@@ -53,11 +55,12 @@ class SyncOutdated(Conflict):
 async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
     """Return a synced secret's value in Vault. Errors: InvalidArgument, VaultError."""
     group, source = parse_member(secret)
+    view = env.store.view()
     previous: bytes | None = None
     for _ in range(_MAX_READ_ATTEMPTS):
         result = await _read(env, secret, group)
-        data = build_data(secret.spec, source, result.fields)
-        if result.is_static or data == previous:
+        data = build_data(view, secret.spec, source, result.fields)
+        if result.is_static or data == previous or is_change_disabled(view, UNSTABLE_SECRETS):
             return data
         previous = data
     raise UnusableValue(

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import difflib
 import json
-import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
@@ -14,11 +12,10 @@ from skep.api.behavior_changes.v0_3 import MISTYPED_LABELS
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
-from skep.api.labels.registry import GROUPS, LABELS, find_label, guess_labels
+from skep.api.labels.diagnosis import diagnose_label, has_effect, list_ineffective_keys
+from skep.api.labels.registry import LABELS, find_label
 from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Prerequisite
 from skep.api.labels.table.networks import OVERLAY_PORT
-from skep.api.labels.table.rollout_checks import ROLLOUT_CHECK
-from skep.api.labels.value_types import AUTO
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.secrets import SecretSpec
@@ -34,10 +31,6 @@ SCOPE_BY_SPEC_TYPE: Final[Mapping[type, LabelScope]] = {
     ConfigSpec: LabelScope.SECRET,
     SwarmSpec: LabelScope.SWARM,
 }
-# An unknown label under one of these prefixes is always rejected.
-_RESERVED_PREFIXES: Final = sorted({label.topic.prefix for label in LABELS.values()} - {""})
-_LENIENT_PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
-_SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
 # Managers index all labels of an object without yielding to the event loop, so limit their number.
 MAX_LABEL_COUNT: Final = 5000
 _UNINDEXED_SCOPES: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
@@ -45,10 +38,7 @@ _UNINDEXED_SCOPES: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.
 # accepted them.
 _STRICT_SCOPES: Final = (LabelScope.SERVICE, LabelScope.SECRET, LabelScope.SWARM)
 _MAX_QUOTED_LENGTH: Final = 100
-_MAX_COMPARED_LENGTH: Final = 48
 _MAX_WARNINGS: Final = 20
-_TYPO_SIMILARITY: Final = 0.85
-_HINT_SIMILARITY: Final = 0.7
 
 
 class MistypedLabel(InvalidArgument):
@@ -138,18 +128,14 @@ def check_names(
     """
     if scope not in _UNINDEXED_SCOPES and len(labels) > max([MAX_LABEL_COUNT, *map(len, stored)]):
         raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {MAX_LABEL_COUNT}")
-    ineffective_keys = [
-        key
-        for key in labels
-        if _LENIENT_PREFIX.match(key) and not _has_effect(key, labels[key], scope)
-    ]
+    ineffective_keys = list_ineffective_keys(labels, scope)
     if not ineffective_keys:
         return []
     unchanged = {key for old in stored for key in ineffective_keys if old.get(key) == labels[key]}
     ineffective_keys.sort(key=unchanged.__contains__)
     warnings = []
     for key in ineffective_keys[:_MAX_WARNINGS]:
-        hint, is_mistake = _diagnose(key, labels[key], scope)
+        hint, is_mistake = diagnose_label(key, labels[key], scope)
         message = _describe_no_effect(key, hint)
         if is_mistake and key not in unchanged and not MISTYPED_LABELS.is_disabled_at(level):
             raise MistypedLabel(message)
@@ -179,7 +165,7 @@ def _check_values(
     warnings = []
     for key in new.labels:
         row = find_label(key) if key.startswith(PREFIX) else None
-        if row is not None and _has_effect(key, new.labels[key], scope):
+        if row is not None and has_effect(key, new.labels[key], scope):
             try:
                 warnings.append(_check_value(row.bind(key), new, scope, stored))
             except InvalidSpec as error:
@@ -221,61 +207,3 @@ def _check_value(
 
 def _describe_no_effect(key: str, reason: str) -> str:
     return f"label {json.dumps(key[:_MAX_QUOTED_LENGTH])} has no effect: {reason}"
-
-
-def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
-    """Return whether a label applies in this scope. An auto/off label also needs a valid value."""
-    label = find_label(key)
-    if label is None or scope not in label.scopes:
-        return False
-    return label.type is not AUTO or label.find({key: value}) is not None
-
-
-def _diagnose(key: str, value: str, scope: LabelScope) -> tuple[str, bool]:
-    """Return a hint for an ineffective label ("" for none), and whether to reject the label."""
-    if label := find_label(key):
-        if scope in label.scopes:
-            return "write the value auto or off", True
-        return f"Skep reads it only on {' or '.join(label.scopes)}", not label.is_internal
-    return _diagnose_unknown(key, value, scope)
-
-
-def _diagnose_unknown(key: str, value: str, scope: LabelScope) -> tuple[str, bool]:
-    name, similarity = _find_closest_label(key[:_MAX_COMPARED_LENGTH])
-    scopes = LABELS[name].scopes
-    scope_hint = "" if scope in scopes else f" on {' or '.join(scopes)}"
-    guess = " or ".join(guess_labels(key, value, [scope]))
-    if similarity >= _TYPO_SIMILARITY:
-        is_group = key.removeprefix(PREFIX) in GROUPS
-        return f"write {guess if is_group and guess else name + scope_hint}", True
-    for reserved_prefix in _RESERVED_PREFIXES:
-        if key.lower().startswith(reserved_prefix):
-            valid_labels = ", ".join(sorted(n for n in LABELS if n.startswith(reserved_prefix)))
-            return f"the labels of this kind are {valid_labels}", True
-    prefix = _LENIENT_PREFIX.match(key)
-    if prefix is None or prefix["separator"] != ".":
-        return "", False  # a label such as `skep-demo` is not meant for Skep
-    is_similar = similarity >= _HINT_SIMILARITY
-    guess = guess or (f"{name}{scope_hint}" if is_similar else "")
-    # Clients show no warnings for secrets or the swarm, so reject the label instead.
-    is_rejected = is_similar and scope in scopes and scope is not LabelScope.SERVICE
-    return "Skep has no such label" + (f"; did you mean {guess}?" if guess else ""), is_rejected
-
-
-def _find_closest_label(key: str) -> tuple[str, float]:
-    """Return the label most similar to a key, ignoring case and separators, and its score."""
-    key_parts = _SEPARATORS.split(key.lower().strip(" \t\"'"))[1:]
-
-    def similarity(name: str) -> float:
-        is_check = name.startswith(ROLLOUT_CHECK.prefix)
-        if is_check and "check" not in "".join(key_parts[1:2]):
-            return 0.0
-        name_parts = _SEPARATORS.split(name)[1:]
-        compared_parts = 2 if is_check else None
-        return difflib.SequenceMatcher(
-            None, "".join(key_parts[:compared_parts]), "".join(name_parts[:compared_parts])
-        ).ratio()
-
-    scores = {name: similarity(name) for name in sorted(LABELS) if not LABELS[name].is_internal}
-    closest = max(scores, key=scores.__getitem__)
-    return closest, scores[closest]

@@ -5,17 +5,20 @@ from __future__ import annotations
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
+from skep.api.behavior_changes.v0_4 import OPTIONAL_VAULT_FIELDS
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.templates.errors import CallError, TemplateError
 from skep.api.templates.escapes import escape_query
 from skep.api.templates.execute import check_syntax, render
 from skep.api.templates.functions import PREDEFINED
 from skep.api.templates.limits import Budget
 from skep.api.templates.log_functions import LOG_FUNCTIONS
-from skep.api.templates.values import Function, Missing, Value
+from skep.api.templates.values import OPTIONAL, Function, Missing, Value
 from skep.vault.core.responses import VaultResponse
 from skep.vault.errors import VaultRefused
 
@@ -64,7 +67,13 @@ def split_query(path: str) -> tuple[str, dict[str, str]]:
     return path, {"version": version} if version else {}
 
 
-def render_value(path: str, fields: Mapping[str, Any], field: str, template: str) -> bytes:
+def render_value(
+    path: str,
+    fields: Mapping[str, Any],
+    field: str,
+    template: str,
+    level: CompatibilityLevel = NEWEST_LEVEL,
+) -> bytes:
     """Return a secret's data, which is never empty.
 
     Errors:  UnusableValue, whose message never includes a field's value.
@@ -72,7 +81,7 @@ def render_value(path: str, fields: Mapping[str, Any], field: str, template: str
     if not fields:
         raise UnusableValue(f"Vault has no fields at {path}")
     if template:
-        return _render_template(path, fields, template)
+        return _render_template(path, fields, template, level)
     if not field:
         return msgspec.json.encode(fields, order="sorted")
     if field not in fields:
@@ -104,12 +113,16 @@ def check_template(template: str) -> str:
     return ""
 
 
-def _render_template(path: str, fields: Mapping[str, Any], template: str) -> bytes:
+def _render_template(
+    path: str, fields: Mapping[str, Any], template: str, level: CompatibilityLevel
+) -> bytes:
+    is_lenient = OPTIONAL_VAULT_FIELDS.is_disabled_at(level)
+    missing = OPTIONAL if is_lenient else _ABSENT
     try:
-        values = _to_template_value(fields, -1)
-        functions = _build_functions(values)
+        values = _to_template_value(fields, -1, is_lenient=is_lenient)
+        functions = _build_functions(values, missing)
         data = render(
-            _TEMPLATE_NAME, template.encode(), values, functions, Budget(), missing=_ABSENT
+            _TEMPLATE_NAME, template.encode(), values, functions, Budget(), missing=missing
         )
     except TemplateError as error:
         raise UnusableValue(f"cannot use the fields at {path} in Vault: {error.message}") from None
@@ -118,22 +131,31 @@ def _render_template(path: str, fields: Mapping[str, Any], template: str) -> byt
     return data
 
 
-def _to_template_value(value: object, depth: int) -> Value:
+def _to_template_value(value: object, depth: int, *, is_lenient: bool) -> Value:
+    """Convert a field. If `is_lenient`, a nested one may be empty, or be null and be skipped."""
     if isinstance(value, list | dict) and depth == _MAX_DEPTH:
         raise TemplateError(f"they are nested more than {_MAX_DEPTH} deep")
     if isinstance(value, list):
-        return [_to_template_value(item, depth + 1) for item in value]
+        return [_to_template_value(item, depth + 1, is_lenient=is_lenient) for item in value]
     if isinstance(value, dict):
-        return {name.encode(): _to_template_value(item, depth + 1) for name, item in value.items()}
+        return {
+            name.encode(): _to_template_value(item, depth + 1, is_lenient=is_lenient)
+            for name, item in value.items()
+        }
+    is_optional = is_lenient and depth > 0
     if isinstance(value, str):
-        return value.encode() or _EMPTY
-    return _ABSENT if value is None else value
+        return value.encode() if value or is_optional else _EMPTY
+    if value is None:
+        return OPTIONAL if is_optional else _ABSENT
+    return value
 
 
-def _build_functions(values: Mapping[bytes, Value]) -> dict[str, Function]:
+def _build_functions(
+    values: Mapping[bytes, Value], missing: Missing = _ABSENT
+) -> dict[str, Function]:
     return {
         "field": Function(lambda _, name: values.get(name, _ABSENT), (bytes,)),
-        "index": Function(_index, (object,), object),
+        "index": Function(partial(_index, missing), (object,), object),
         "base64Decode": Function(_decode_base64, (bytes,)),
         "base64Encode": Function(_encode_base64, (bytes,)),
         "urlEscape": Function(_escape_for_url, (bytes,)),
@@ -141,12 +163,12 @@ def _build_functions(values: Mapping[bytes, Value]) -> dict[str, Function]:
     }
 
 
-def _index(budget: Budget, value: Value, *keys: Value) -> Value:
-    """Implement Go's `index`, except that a missing map key yields `_ABSENT` instead of ""."""
+def _index(missing: Missing, budget: Budget, value: Value, *keys: Value) -> Value:
+    """Implement Go's `index`, except that a missing map key yields `missing` instead of ""."""
     for key in keys:
         is_missing_key = isinstance(value, dict) and isinstance(key, bytes) and key not in value
         if is_missing_key or isinstance(value, Missing):
-            return _ABSENT
+            return missing
         value = PREDEFINED["index"].call(budget, value, key)
     return value
 

@@ -21,6 +21,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from agent.secrets.leases.core.requests import LeaseRequest
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.tasks import CREDENTIALS_EXPIRED
 from skep.process.backoff import Backoff
 from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_from_kv_store
@@ -139,7 +140,12 @@ def start_term(ttl_s: float, now_s: float, random: float, *, is_renewable: bool)
 
 
 def activate(
-    lease: Lease, response: VaultResponse, now_s: float, epoch_s: float, random: float
+    lease: Lease,
+    response: VaultResponse,
+    now_s: float,
+    epoch_s: float,
+    random: float,
+    level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> Lease:
     """Return the lease activated with the values in Vault's read response. Errors: UnusableValue.
 
@@ -148,7 +154,7 @@ def activate(
     path, fields = lease.request.path, read_fields(response)
     check_version(path, response)
     values = {
-        secret.id: render_value(path, fields, secret.field, secret.template)
+        secret.id: render_value(path, fields, secret.field, secret.template, level)
         for secret in lease.request.secrets
     }
     term = _start_value_term(lease.request, response, values.values(), now_s, epoch_s, random)

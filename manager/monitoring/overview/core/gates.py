@@ -38,6 +38,7 @@ _GATES: Final[Mapping[tuple[str, Level], _Gate]] = {
     ("start-delayed", Level.WARNING): _Gate(v0_4.DELAYED_STARTS, Level.PROGRESS),
     ("job-overdue", Level.WARNING): _Gate(v0_4.OVERDUE_JOBS),
     ("data-left-behind", Level.WARNING): _Gate(v0_4.DATA_LEFT_BEHIND),
+    ("unstable", Level.WARNING): _Gate(v0_4.UNSTABLE_SECRETS),
     ("clock-offset", Level.WARNING): _Gate(v0_4.NODE_WARNINGS),
     ("disk-low", Level.WARNING): _Gate(v0_4.NODE_WARNINGS),
     ("image-port", Level.WARNING): _Gate(v0_4.NODE_WARNINGS),

@@ -21,12 +21,13 @@ from manager.state.objects.claim import Claim, claim_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import list_volume_copies
 from skep.api.anonymous_volumes import build_anonymous_volume_name
-from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
+from skep.api.behavior_changes.v0_4 import SHARED_STATEFUL_VOLUMES, VOLUME_HOMES
 from skep.api.databases import declares_database
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
@@ -309,12 +310,16 @@ def _is_pinned_by_slot_claim(state: State, consumer: VolumeConsumer, claim: Clai
     """Return whether a slot must be co-located with a stateful slot that uses the same volume.
 
     In release 0.3.0, replicas, and services with different constraints, could each use a separate
-    copy of such a volume. That behaviour is preserved in stacks without automatic claims.
+    copy of such a volume. That behaviour is preserved in stacks without automatic claims. Below the
+    level 0.4.0, so may any two services, and only those that are on one node stay together.
     """
     if consumer.has_auto_claims or (claim.last_role and not is_stateful(consumer.spec)):
         return True
     if not is_stateful(consumer.spec) or claim.service_name.lower() == consumer.name.lower():
         return False
+    if is_change_disabled(state, SHARED_STATEFUL_VOLUMES):
+        own = state.claims.get(claim_id(consumer.name, consumer.slot))
+        return own is not None and own.node_id == claim.node_id
     node, placement = state.nodes.get(claim.node_id), consumer.spec.TaskTemplate.Placement
     constraints = parse_constraints(placement.Constraints if placement else ())
     return not constraints or (node is not None and is_met(constraints, node))

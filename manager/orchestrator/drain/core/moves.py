@@ -141,7 +141,8 @@ def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     """Return whether a task keeps running until the deadline if its replacement is unschedulable.
 
     Release 0.3.0 never waited, and maintenance scripts rely on that. So without the 0.4.0 defaults,
-    a task waits only if no other replica is available and its constraints allow another node.
+    a task waits only if no other replica is available and its constraints allow another node, and
+    below the level 0.4.0 not at all.
     """
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # started by `docker node update`
@@ -149,7 +150,11 @@ def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     if TaskReason.NODE_PARTITIONED in new.reasons:  # the other tasks may be unreachable too
         return True
     if not draft.view.has_new_defaults:
-        return _fits_elsewhere(draft, old) and not _has_available_task_elsewhere(draft)
+        return (
+            not draft.view.drains_last_task
+            and _fits_elsewhere(draft, old)
+            and not _has_available_task_elsewhere(draft)
+        )
     # A constraint that only this node meets is the usual way to keep a task with its volume.
     return not find_written_source("volume", old.spec) or _fits_elsewhere(draft, old)
 

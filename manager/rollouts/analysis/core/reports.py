@@ -13,10 +13,13 @@ from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict, has_step_elapsed
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import keeps_old_behavior
+from skep.api.behavior_changes.v0_4 import STATUS_COMPARISONS
 from skep.api.behavior_changes.v0_5 import UNDECIDED_CHECKS
 from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, ROLLOUT_COMPARE
 from skep.api.types.gateway import GatewayReport, SideRequestCount
 
 
@@ -81,6 +84,8 @@ class GatewayReports:
         ):
             return None
         key, labels = (rollout.id, rollout.canary), service.spec.Labels
+        if not ROLLOUT_COMPARE.is_set(labels) and is_change_disabled(view, STATUS_COMPARISONS):
+            labels = {**labels, ROLLOUT_COMPARE.name: f"{ERRORS},{LATENCY}"}
         if key not in self.analyzers:
             if http_settings(labels) is None:
                 return None

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES, check_secret_spec
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
+from manager.state.queries.compatibility import get_level
 from manager.state.queries.secret_versions import find_rolled_back_version, get_number
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.secrets import SecretSpec
@@ -45,9 +46,11 @@ class SyncPlan(Struct, frozen=True, kw_only=True):
         return f"SyncPlan(changed={[*self.values]}, failures={self.failures})"  # omits the data
 
 
-def build_data(spec: SecretSpec, source: VaultSource, fields: Mapping[str, Any]) -> bytes:
+def build_data(
+    view: View, spec: SecretSpec, source: VaultSource, fields: Mapping[str, Any]
+) -> bytes:
     """Return a synced secret's data. Errors: UnusableValue, which never quotes the data."""
-    data = render_value(source.path, fields, source.field, source.template)
+    data = render_value(source.path, fields, source.field, source.template, get_level(view))
     if len(data) >= SECRET_LIMIT_BYTES:
         raise UnusableValue(
             f"the value at {source.path} in Vault has {len(data)} bytes: a secret must have less "
@@ -75,7 +78,7 @@ def plan_sync(
     for secret, source in members:
         name = secret.spec.Name
         try:
-            data = build_data(secret.spec, source, fields)
+            data = build_data(view, secret.spec, source, fields)
         except UnusableValue as error:
             failures[name] = error.message
             continue

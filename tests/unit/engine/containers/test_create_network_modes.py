@@ -57,6 +57,18 @@ async def test_conflict_is_refused_from_level_0_5_and_a_warning_below(
     assert [warning in text for text in response.Warnings] == [True]
 
 
+async def test_foreign_link_local_address_is_refused_from_level_0_4_and_a_warning_below(daemon):
+    fields = with_address("bridge", LinkLocalIPs=["10.9.10.11"])
+    request = msgspec.convert({"Image": "busybox", **fields}, ContainerCreateRequest)
+
+    with pytest.raises(InvalidArgument, match="not link local"):
+        await create(daemon.env, request, "web", admission=UNRESTRICTED)
+    daemon.env.settings.compatibility_level = CompatibilityLevel.V0_3
+    response = await create(daemon.env, request, "web", admission=UNRESTRICTED)
+
+    assert response.Warnings == ["provided link local IP is not link local: 10.9.10.11"]
+
+
 async def test_link_to_a_container_in_anothers_network_goes_to_that_other(daemon):
     await run_container(daemon, HostConfig(NetworkMode="container:db"), "sidecar")
     await run_container(daemon, HostConfig(NetworkMode="container:sidecar"), "second")

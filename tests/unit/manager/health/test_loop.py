@@ -9,6 +9,7 @@ from manager.networks.operations import add_network, new_ingress_network
 from manager.orchestrator.core.blocked_update import STRANDED_REASON
 from manager.orchestrator.drain.loop import DrainLoop
 from manager.orchestrator.drain.operations import drain_node, inspect_drain
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
 from skep.api.types.nodes import DrainRequest
@@ -25,6 +26,7 @@ PENDING_REASON = "cut off from the task's networks: 1 node"
 @pytest.fixture
 async def cluster():
     async with service_cluster(workers=3) as cluster:
+        await cluster.cluster.set_level(NEWEST_LEVEL)
         await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
         yield cluster
 
@@ -178,3 +180,15 @@ async def test_drain_keeps_the_last_task_that_is_reached(cluster):
         await cluster.settle(lambda: inspect_drain(cluster.cluster.env, "w1").State == "complete")
     finally:
         await cancel(drains)
+
+
+async def test_older_level_updates_a_service_onto_a_cut_off_node(cluster):
+    await cluster.cluster.set_level(CompatibilityLevel.V0_3)
+    service_id = await run(cluster, web(1, "node.id==w1"), 1)
+    break_paths(cluster, "w3", "w1", "w2")
+    await pass_seconds(cluster, 10)
+
+    await cluster.change(service_id, web(1, "node.id==w3"))
+
+    await cluster.settle(lambda: get_update(cluster, service_id)[0] == UpdateState.COMPLETED)
+    assert list_nodes(cluster, service_id) == ["w3"]

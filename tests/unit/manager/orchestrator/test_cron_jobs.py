@@ -23,6 +23,7 @@ from manager.services.queries import inspect_service
 from manager.services.update import update_service
 from manager.state.objects.service import JobRun, Service
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -66,7 +67,13 @@ async def test_job_runs_at_each_scheduled_time() -> None:
         await cluster.settle(lambda: runs(cluster, service_id) == [1, 2])
 
 
-async def force(cluster: ServiceCluster, service_id: str, count: int = 1) -> list[str]:
+async def force(
+    cluster: ServiceCluster,
+    service_id: str,
+    count: int = 1,
+    level: CompatibilityLevel = NEWEST_LEVEL,
+) -> list[str]:
+    await cluster.cluster.set_level(level)
     service = cluster.service(service_id)
     template = replace(service.spec.TaskTemplate, ForceUpdate=count)
     forced = replace(service.spec, TaskTemplate=template)
@@ -110,6 +117,16 @@ async def test_forced_run_replaces_an_active_one_only_if_allowed(
 
         assert cluster.service(service_id).job.iteration == iteration
         assert ["still running" in text for text in warnings] == [True] * (iteration == 1)
+
+
+async def test_forced_update_starts_no_run_at_an_older_level() -> None:
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(cron_spec(at="@yearly"))
+
+        (warning,) = await force(cluster, service_id, level=CompatibilityLevel.V0_3)
+
+        assert warning.endswith("--force starts a run from the compatibility level 0.4.0")
+        assert cluster.service(service_id).job.is_waiting
 
 
 async def test_plain_update_warns_that_it_starts_no_run() -> None:

@@ -15,6 +15,7 @@ from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.stacks.status import inspect_stack, list_stacks
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployPhase, DeployState, ServiceState, StackDefaults, StackSpec
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
@@ -479,3 +480,31 @@ def test_kept_secret_of_an_early_phase_stays_in_the_services_of_a_later_phase(sh
 
     [reference] = shop.get("web").spec.TaskTemplate.ContainerSpec.Secrets
     assert (state, shop.view.secrets.require(reference.SecretID).spec.Data) == (S.ROLLED_BACK, b"2")
+
+
+class TestOlderLevel:
+    """A stack with the defaults 0.3.0, at the level 0.3.0 and at the next."""
+
+    @pytest.mark.parametrize(("level", "image"), [("0.3.0", "v2"), ("0.4.0", "v1")])
+    def test_deploy_writes_all_services_before_its_job_has_run(
+        self, shop: Shop, level: str, image: str
+    ) -> None:
+        shop.set_level(CompatibilityLevel(level))
+        shop.deploy(app("v1"), Defaults=StackDefaults.V0_3)
+
+        shop.start(app("v2"))
+
+        assert image_of(shop.get("web").spec.TaskTemplate) == image
+        assert (shop.settle(), list_runs(shop)) == (S.DEPLOYED, ["v1", "v2"])
+
+    @pytest.mark.parametrize(("level", "field"), [("0.3.0", "Warnings"), ("0.4.0", "Errors")])
+    def test_plan_only_warns_of_a_deploy_in_progress(
+        self, shop: Shop, level: str, field: str
+    ) -> None:
+        shop.set_level(CompatibilityLevel(level))
+        shop.start(app("v1"), Defaults=StackDefaults.V0_3)
+
+        plan = shop.plan(app("v2"))
+
+        assert "is still deploying" in getattr(plan, field)[0]
+        assert bool(plan.Errors) == (field == "Errors")

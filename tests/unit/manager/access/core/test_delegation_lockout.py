@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from skep.api.access.operation import AccessLevel
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.table import OPERATIONS
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.access import AccessPolicy, Grant
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
@@ -31,8 +32,14 @@ LOCKOUTS: dict[str, tuple[str, str, Any]] = {
 
 
 @pytest.fixture
-async def app() -> AsyncIterator[ScopedApp]:
+def level() -> CompatibilityLevel:
+    return NEWEST_LEVEL
+
+
+@pytest.fixture
+async def app(level: CompatibilityLevel) -> AsyncIterator[ScopedApp]:
     async with small_cluster() as cluster:
+        await cluster.set_level(level)
         app = ScopedApp(cluster)
         await app.set_policy(POLICY)
         await app.request("boss", "POST", USERS, {"Name": "ops", "Groups": ["admins"]})
@@ -98,3 +105,14 @@ async def test_administrator_removes_one_of_two_tokens_and_logs_out(app: ScopedA
     logout = await app.send(new, "POST", "/cluster/access/logout")
 
     assert (removal.status, logout.status) == (200, 200)
+
+
+@pytest.mark.parametrize("level", [CompatibilityLevel.V0_3])
+@pytest.mark.parametrize("name", LOCKOUTS)
+async def test_older_level_guards_only_the_grants(app: ScopedApp, name: str) -> None:
+    ops = await log_in(app)
+    method, path, content = LOCKOUTS[name]
+
+    response = await app.send(ops, method, path.format(token=ops.credential_id), content)
+
+    assert response.status == (409 if name in ("AccessPolicyApply", "GrantDelete") else 200)

@@ -18,6 +18,7 @@ from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.services.update import roll_back_service
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
 from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, MAX_PEM_BYTES
 from tests.fakes.acme import https_cluster, https_spec
@@ -241,6 +242,7 @@ WORSE = {
 
 @pytest.fixture
 async def serving(cluster):
+    await cluster.services.cluster.set_level(NEWEST_LEVEL)
     await cluster.add_secret("site", WORKING.pem)
     await cluster.services.create(https_spec(HOST, "site"))
     return cluster
@@ -259,6 +261,16 @@ async def test_working_certificate_is_not_replaced_by_one_that_clients_reject(se
         )
 
     assert serving.served() == {HOST: WORKING.pem}
+
+
+async def test_older_level_only_warns_of_a_missing_intermediate(serving):
+    await serving.services.cluster.set_level(CompatibilityLevel.V0_3)
+
+    response = await rotate(serving, "site", WORSE["lacks the intermediate"])
+
+    assert "has no intermediate certificate" in " ".join(response.Warnings)
+    with pytest.raises(InvalidArgument, match="expired at"):
+        await rotate(serving, "site", WORSE["expired at"])
 
 
 async def test_second_of_two_secrets_does_not_complete_an_expired_pair(cluster):

@@ -17,6 +17,7 @@ from manager.services.update import update_service
 from manager.state.queries.node_status import mark_paused
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.claims import EXCLUSIVE_LABEL
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.nodes import NodeState
@@ -351,6 +352,21 @@ def test_two_stateful_services_claim_one_volume_on_one_node(shop, defaults) -> N
 
     assert shop.homes.keys() == {"shop_a.1", "shop_b.1"}
     assert len({*shop.homes.values()}) == 1
+
+
+def test_older_level_keeps_two_stateful_services_on_their_own_copies(shop) -> None:
+    shop.set_level(CompatibilityLevel.V0_3)
+    labels = {"skep.stateful": "true"}
+
+    def deploy(image: str):
+        services = (app(name, MEDIA, labels=labels, image=image) for name in "ab")
+        return shop.deploy(stack(*services), Defaults=StackDefaults.V0_3)
+
+    deploy("app:1")
+    homes = shop.homes
+
+    assert (deploy("app:2"), shop.homes) == (DEPLOYED, homes)
+    assert len({*homes.values()}) == 2
 
 
 def test_stateful_services_of_0_3_that_constraints_keep_apart_still_run(shop) -> None:

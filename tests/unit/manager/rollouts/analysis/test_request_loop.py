@@ -10,9 +10,12 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.core.traffic import current_period
 from manager.rollouts.operations import control_rollout
 from manager.services.revisions import retry_rollout
 from manager.state.objects.rollout import RolloutState
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
 from skep.api.types.services import ServiceSpec
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
@@ -144,3 +147,28 @@ async def test_retry_does_not_count_requests_of_the_first_attempt(on_fail: str) 
 
         async with traffic(cluster, GOOD, gateway):
             await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
+@pytest.mark.parametrize(
+    ("level", "labels", "check"),
+    [("0.3.0", {}, ""), ("0.3.0", {"compare": "statuses"}, "statuses"), ("0.4.0", {}, "statuses")],
+)
+async def test_older_level_compares_statuses_only_on_request(level, labels, check) -> None:
+    def count(side: Side, status: StatusClass, total: int) -> SideRequestCount:
+        requests = RequestCount(total, latencies=(total,), statuses=(0,) * status + (total,))
+        period = current_period(active)
+        return SideRequestCount(service_id=service_id, period=period, side=side, count=requests)
+
+    async with service_cluster() as cluster:
+        await cluster.cluster.set_level(CompatibilityLevel(level))
+        service_id = await start_http_rollout(cluster, **labels)
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
+        active = rollout(cluster, service_id)
+        analyzer = cluster.reports.ensure_analyzer(cluster.store.view(), active)
+
+        for batch in range(1, 11):
+            canary = count(Side.CANARY, StatusClass.REDIRECT, 25 * batch)
+            stable = count(Side.STABLE, StatusClass.SUCCESS, 75 * batch)
+            analyzer.add("w1", "proxy", [canary, stable], batch * 10**9)
+
+        assert analyzer.describe_failure().partition(":")[0] == check

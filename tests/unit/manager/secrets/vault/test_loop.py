@@ -18,8 +18,12 @@ from manager.secrets.vault.core.problems import check_unstable_secrets
 from manager.services.update import roll_back_service, update_service
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.swarm.update import set_level
 from manager.tasks.render import to_api
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import TaskSpec, TaskState
 from skep.vault.core.values import UnusableValue
@@ -317,6 +321,33 @@ def test_path_that_changes_at_each_read_is_refused(cluster: Cluster) -> None:
 
     with pytest.raises(UnusableValue, match=r"gives another value.*mode=leased"):
         deploy(cluster, build_spec("token", path="identity/oidc/token/api"))
+
+
+def test_older_level_syncs_a_path_that_changes_at_each_read(cluster: Cluster) -> None:
+    class Tokens(dict):
+        def get(self, _path: str) -> dict[str, str]:
+            return {"token": str(len(vault.reads))}
+
+    cluster.call(set_level(cluster.env, CompatibilityLevel.V0_3))
+    vault = cluster.leader.vault
+    vault.values, vault.is_stored = Tokens(), False
+
+    deploy(cluster, build_spec("token", path="identity/oidc/token/api"))
+
+    assert cluster.view.secrets.find(name="token").spec.Data.isdigit()
+
+
+def test_older_level_syncs_an_empty_nested_field(cluster: Cluster) -> None:
+    cluster.leader.vault.values["secret/data/url"] = {"db": {"host": "db", "options": ""}}
+    options = {"path": "secret/data/url", "template": "{{.db.host}}?{{.db.options}}"}
+    secret = SecretSpec(Name="url", Driver=Driver("vault", options))
+    with pytest.raises(UnusableValue, match="missing or empty"):
+        deploy(cluster, secret)
+    cluster.call(set_level(cluster.env, CompatibilityLevel.V0_3))
+
+    deploy(cluster, secret)
+
+    assert cluster.view.secrets.find(name="url").spec.Data == b"db?"
 
 
 def test_secret_that_changes_at_each_read_is_reported_while_that_lasts(cluster: Cluster) -> None:

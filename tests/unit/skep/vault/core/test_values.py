@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from skep.api.compatibility import CompatibilityLevel
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.values import UnusableValue, read_fields, render_value
 
@@ -125,3 +126,29 @@ def test_fields_are_a_map_whose_keys_can_be_tested(template: str, data: bytes) -
     fields = {"db-pass": "a b+", "opt": "", "null": None, "zero": 0}
 
     assert render_value("a/b", fields, "", template) == data
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        "{{.db.empty}}",
+        "{{.db.empty | urlquery}}",
+        "{{with .db.absent}}{{.}}{{end}}",
+        "{{with .db.null}}{{.}}{{end}}",
+        '{{range index .db "absent"}}{{.}}{{end}}',
+    ],
+)
+def test_older_level_lets_a_nested_field_be_empty_or_skipped(action: str) -> None:
+    fields = {"db": {"empty": "", "null": None}}
+
+    assert render_value("a/b", fields, "", "web:" + action, CompatibilityLevel.V0_3) == b"web:"
+    with pytest.raises(UnusableValue, match="missing"):
+        render_value("a/b", fields, "", "web:" + action, CompatibilityLevel.V0_4)
+
+
+@pytest.mark.parametrize("action", ["{{.db.absent}}", "{{.db.null}}", "{{.empty}}", "{{.absent}}"])
+def test_older_level_prints_no_missing_value(action: str) -> None:
+    fields = {"db": {"null": None}, "empty": ""}
+
+    with pytest.raises(UnusableValue, match="missing or empty"):
+        render_value("a/b", fields, "", "web:" + action, CompatibilityLevel.V0_3)

@@ -26,6 +26,7 @@ from agent.secrets.leases.core.lease import (
     start_term,
 )
 from agent.secrets.leases.core.requests import LeasedSecret, LeaseRequest
+from skep.api.compatibility import CompatibilityLevel
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import UnusableValue
@@ -98,6 +99,16 @@ def test_certificate_needs_no_token_and_ends_by_its_expiration() -> None:
 def test_certificate_that_has_expired_by_the_nodes_clock_is_refused() -> None:
     with pytest.raises(UnusableValue, match="has expired by this node's clock"):
         issue(-1)
+
+
+def test_older_level_renders_an_empty_nested_field() -> None:
+    secret = LeasedSecret("s", "url", "", "db?{{.db.options}}")
+    lease = replace(log_in(), request=replace(REQUEST, secrets=(secret,)))
+    response = VaultResponse(data={"db": {"options": ""}})
+
+    assert activate(lease, response, 0, EPOCH_S, 0, CompatibilityLevel.V0_3).values == {"s": b"db?"}
+    with pytest.raises(UnusableValue, match="missing or empty"):
+        activate(lease, response, 0, EPOCH_S, 0, CompatibilityLevel.V0_4)
 
 
 def test_stored_value_never_ends() -> None:
