@@ -126,7 +126,8 @@ async def plan_stack(env: RolloutsEnv, request: StackDeployRequest) -> StackPlan
     try:
         check_idle(view, request.Spec.Name, may_replace=bool(find_replaced(view, request)))
     except (DeployInProgress, JobInProgress) as error:
-        if is_change_disabled(view, PLANS_DURING_DEPLOYS):
+        has_new_defaults = plan.Defaults and plan.Defaults.includes(PLANS_DURING_DEPLOYS)
+        if not has_new_defaults and is_change_disabled(view, PLANS_DURING_DEPLOYS):
             plan = replace(plan, Warnings=[error.message, *plan.Warnings])
         else:
             plan = replace(plan, Errors=[error.message, *plan.Errors])

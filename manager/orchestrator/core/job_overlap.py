@@ -10,7 +10,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
-from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.task_groups import count_matching, group_tasks
 from skep.api.behavior_changes.v0_4 import FORCED_RUNS
 from skep.api.labels.table.services import (
@@ -67,7 +67,7 @@ def run_if_forced(tx: Transaction, old: Service, new: Service) -> tuple[Service,
     if run is None or (schedule := find_schedule(new)) is None:
         return new, []
     is_forced = new.spec.TaskTemplate.ForceUpdate > old.spec.TaskTemplate.ForceUpdate
-    is_disabled = is_change_disabled(tx, FORCED_RUNS)
+    is_disabled = keeps_old_behavior(tx, new.spec, FORCED_RUNS)
     if is_disabled or not is_forced:
         is_changed = (
             old.spec.TaskTemplate != new.spec.TaskTemplate or old.spec.Mode != new.spec.Mode

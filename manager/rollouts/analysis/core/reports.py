@@ -13,7 +13,6 @@ from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict, has_step_elapsed
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout
-from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import keeps_old_behavior
 from skep.api.behavior_changes.v0_4 import STATUS_COMPARISONS
 from skep.api.behavior_changes.v0_5 import UNDECIDED_CHECKS
@@ -84,7 +83,8 @@ class GatewayReports:
         ):
             return None
         key, labels = (rollout.id, rollout.canary), service.spec.Labels
-        if not ROLLOUT_COMPARE.is_set(labels) and is_change_disabled(view, STATUS_COMPARISONS):
+        has_old_default = keeps_old_behavior(view, service.spec, STATUS_COMPARISONS)
+        if has_old_default and not ROLLOUT_COMPARE.is_set(labels):
             labels = {**labels, ROLLOUT_COMPARE.name: f"{ERRORS},{LATENCY}"}
         if key not in self.analyzers:
             if http_settings(labels) is None:
