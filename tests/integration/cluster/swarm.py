@@ -65,10 +65,11 @@ def wait_for_reports(manager: Host) -> None:
 
     def have_reported() -> bool:
         try:
-            problems = manager.get("/cluster/overview")["Problems"]
+            overview = manager.get("/cluster/overview")
         except SkepError as error:
             return "page not found" in error.message  # a release before 0.3.0
-        return not any(problem["Reason"] == "node-silent" for problem in problems)
+        findings = [*overview["Problems"], *overview.get("Advice", ())]  # advice at older levels
+        return not any(finding["Reason"] == "node-silent" for finding in findings)
 
     wait_until(have_reported, "the nodes' reports", ELECTION_TIMEOUT_S)
 
