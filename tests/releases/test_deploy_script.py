@@ -121,9 +121,14 @@ def run_script(hosts: Cluster, stack: str, client: Path, steps: Sequence[Step]) 
     return re.sub(_FILE_HASH, "HASH", transcript.replace(stack, "STACK"))
 
 
-@pytest.fixture(scope="module", params=["0.3.0", "0.4.0"])
+@pytest.fixture(
+    scope="module", params=[pytest.param("0.3.0", marks=pytest.mark.release), "0.4.0", "0.5.0"]
+)
 def results(request: pytest.FixtureRequest, tmp_path_factory) -> Results:
-    """Provide the results of a cluster of one node. Each run has its own stack."""
+    """Provide the results of a cluster of one node. Each run has its own stack.
+
+    The stacks' names differ only in their last character, since tables cut long messages short.
+    """
     release, bin_dirs = cache_release(request.param), tmp_path_factory.mktemp("clients")
     old, new = write_command(release, bin_dirs / "old"), write_command(ROOT, bin_dirs / "new")
     script = (*DEPLOYS, *LATER_CHANGES)
@@ -134,15 +139,15 @@ def results(request: pytest.FixtureRequest, tmp_path_factory) -> Results:
         create_swarm(hosts, managers=1, heartbeat="1m")
         hosts[0].docker("load", stdin=busybox_archive())
         start = partial(pool.submit, run_script, hosts)
-        runs = [start("released", old, script), start("spanning", old, DEPLOYS)]
+        runs = [start("app1", old, script), start("app2", old, DEPLOYS)]
         released, begun = (run.result() for run in runs)
 
         upgrade(hosts)
 
         runs = [
-            start("oldclient", old, script),
-            start("newclient", new, script),
-            start("spanning", new, LATER_CHANGES),
+            start("app3", old, script),
+            start("app4", new, script),
+            start("app2", new, LATER_CHANGES),
         ]
         with_old, with_new, continued = (run.result() for run in runs)
         upgraded = {"old client": with_old, "new client": with_new, "old stack": begun + continued}
@@ -167,4 +172,5 @@ def test_script_shows_what_distinguishes_the_releases(results: Results) -> None:
     assert (password, keys[2], worker_tasks, failed[2:]) == {
         "0.3.0": ('"s3cret"', "first", "2", ["deploy bad", "skep claim ls | grep -c $STACK"]),
         "0.4.0": ("s3cret", "second", "1", ["skep stack rollback $STACK", "deploy bad"]),
+        "0.5.0": ("s3cret", "second", "1", ["skep stack rollback $STACK", "deploy bad"]),
     }[results.version]

@@ -1,11 +1,15 @@
-"""Upgrade a cluster of a release to this version."""
+"""Upgrade a cluster of a release to this version, and reboot it."""
 
 from __future__ import annotations
+
+import shutil
 
 from skep.api.errors import SkepError
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.process.version import installed_version
-from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.gateway import cut_power
+from tests.integration.cluster.hosts import Cluster, start_all
+from tests.integration.cluster.swarm import wait_until_settled
 from tests.support.waiting import wait_until
 
 
@@ -26,3 +30,16 @@ def upgrade(hosts: Cluster) -> None:
             return False
 
     wait_until(is_upgraded, "the new schema and the agents' sessions", 120)
+
+
+def reboot(hosts: Cluster) -> None:
+    """Cut the power of all hosts, and boot them with new network namespaces and an empty /run."""
+    for host in hosts:
+        cut_power(host)
+    for host in hosts:
+        shutil.rmtree(host.root / "exec")
+        (host.root / "skep.pid").unlink(missing_ok=True)
+        host.network.replace_host(host.number)
+        host.network.plug(host.number)
+    start_all(hosts)
+    wait_until_settled(hosts, managers=1)
