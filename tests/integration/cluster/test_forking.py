@@ -100,11 +100,15 @@ def test_forked_manager_ends_with_its_killed_daemon(host: Host):
 )
 def test_unusual_wrapper_gets_a_real_start(monkeypatch, wrapper, expected):
     monkeypatch.setattr(LAUNCHER, "is_enabled", True)
-    command = [*wrapper, sys.executable, "-m", "agent", "no-such-command"]
+    command = [*wrapper, sys.executable, "-m", "agent", "--version"]
 
-    process = LAUNCHER.start(command, may_fork=True, stdin=subprocess.DEVNULL)
+    process = LAUNCHER.start(
+        command, may_fork=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE
+    )
 
-    assert (process.wait(), type(process)) == (2, expected)
+    with process.stdout:
+        assert process.stdout.read().lower().startswith(b"skep")
+    assert (process.wait(), type(process)) == (0, expected)
 
 
 @pytest.mark.parametrize("program", MODULES)

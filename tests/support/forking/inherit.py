@@ -15,7 +15,7 @@ from skep.process import linux
 _ENTERED_NAMESPACES = ("net", "uts", "mnt")
 _EQUAL_NAMESPACES = ("user", "pid", "pid_for_children", "ipc", "cgroup")
 _EQUAL_STATUS = (
-    "Uid", "Gid", "Groups", "Cap", "NoNewPrivs", "Seccomp", "TracerPid", "SigBlk", "Cpus_allowed",
+    "Uid", "Gid", "Groups", "Cap", "NoNewPrivs", "Seccomp", "TracerPid", "Cpus_allowed",
 )  # fmt: skip
 _RLIMITS = range(16)
 _PR_SET_MM, _PR_SET_MM_MAP = 35, 14
@@ -34,14 +34,17 @@ def inherit_state(stub: int, command: list[str], environment: dict[str, str]) ->
 
     Errors:  Unusual; OSError.
     """
-    if os.getsid(stub) != stub or _describe(stub) != _describe(os.getpid()):
-        raise Unusual
+    if os.getsid(stub) != stub:
+        raise Unusual("the stub leads no session")
+    if (theirs := _describe(stub)) != (ours := _describe(os.getpid())):
+        raise Unusual(f"{theirs} differs from {ours}")
     os.setsid()
     for limit in _RLIMITS:
         resource.setrlimit(limit, resource.prlimit(stub, limit))
     status = _read_status(stub)
     os.umask(int(status["Umask"], 8))
-    _ignore_signals(int(status["SigIgn"], 16))
+    _ignore_signals(_parse_signals(status["SigIgn"]))
+    signal.pthread_sigmask(signal.SIG_SETMASK, _parse_signals(status["SigBlk"]))
     _enter_namespaces(stub)
     os.environ.clear()
     os.environ.update(environment)
@@ -66,10 +69,14 @@ def _read_status(pid: int) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines)
 
 
-def _ignore_signals(mask: int) -> None:
+def _parse_signals(mask: str) -> set[int]:
+    return {number for number in signal.valid_signals() if int(mask, 16) >> (number - 1) & 1}
+
+
+def _ignore_signals(ignored: set[int]) -> None:
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
         default = signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL
-        signal.signal(number, signal.SIG_IGN if mask >> (number - 1) & 1 else default)
+        signal.signal(number, signal.SIG_IGN if number in ignored else default)
 
 
 def _enter_namespaces(stub: int) -> None:
@@ -99,4 +106,4 @@ def _show_in_proc(command: list[str], variables: list[str]) -> None:
     size, zero = ctypes.c_ulong(len(layout)), ctypes.c_ulong(0)
     failed = _libc.prctl(_PR_SET_MM, ctypes.c_ulong(_PR_SET_MM_MAP), layout, size, zero)
     if failed or _libc.sbrk(ctypes.c_long(0)) != heap_end:
-        raise Unusual
+        raise Unusual("cannot set the command line")

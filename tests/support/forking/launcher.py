@@ -18,6 +18,7 @@ from pathlib import Path
 
 from tests.support.forking import stub
 from tests.support.forking.server import MODULES, select_fixed_variables
+from tests.support.waiting import wait_until
 
 _REPOSITORY = Path(__file__).parents[3]
 # A server's children share the seed of `hash()`. With two servers in turn, the nodes of a cluster
@@ -32,24 +33,27 @@ class ForkedProcess:
     def __init__(self, stub_process: subprocess.Popen[bytes], pid: int) -> None:
         self.pid = pid
         self.stdin, self.stdout = stub_process.stdin, stub_process.stdout
+        self.returncode: int | None = None
         self._stub = stub_process
-
-    @property
-    def returncode(self) -> int | None:
-        return self._stub.returncode
+        self._pidfd: int | None = None
+        self._lock = threading.Lock()
+        with suppress(ProcessLookupError):
+            self._pidfd = os.pidfd_open(pid)
 
     def poll(self) -> int | None:
-        if self._stub.poll() is None and self._has_ended():
-            self._stub.wait()  # it follows the program
-        return self.returncode
+        return self.wait() if self._wait_for_program(0) else None
 
     def wait(self, timeout: float | None = None) -> int:
-        return self._stub.wait(timeout)
+        status = self._stub.wait(timeout)
+        # A stub that was killed ends before the program's threads have closed their files.
+        wait_until(lambda: self._wait_for_program(20), "the program to follow its stub", 60)
+        self.returncode = status
+        return status
 
     def send_signal(self, number: int) -> None:
-        if self.poll() is None:
-            with suppress(ProcessLookupError):
-                os.kill(self.pid, number)
+        with self._lock, suppress(ProcessLookupError):
+            if self._pidfd is not None:
+                signal.pidfd_send_signal(self._pidfd, number)
 
     def terminate(self) -> None:
         self.send_signal(signal.SIGTERM)
@@ -57,16 +61,16 @@ class ForkedProcess:
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
 
-    def _has_ended(self) -> bool:
-        try:
-            pidfd = os.pidfd_open(self.pid)
-        except OSError:
-            return True
-        poller = select.poll()
-        poller.register(pidfd, select.POLLIN)
-        has_ended = bool(poller.poll(0))
-        os.close(pidfd)
-        return has_ended
+    def _wait_for_program(self, timeout_ms: int) -> bool:
+        """Return whether the program has ended."""
+        with self._lock:
+            if self._pidfd is not None:
+                poller = select.poll()
+                poller.register(self._pidfd, select.POLLIN)
+                if poller.poll(timeout_ms):
+                    os.close(self._pidfd)
+                    self._pidfd = None
+            return self._pidfd is None
 
 
 class _ServerPair:
@@ -77,13 +81,17 @@ class _ServerPair:
         self.processes = [self._start(program) for program in MODULES]
 
     def _start(self, program: str) -> subprocess.Popen[bytes]:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
+        with (
+            socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener,
+            (self.directory / "log").open("ab") as log,  # says why a start was real
+        ):
             listener.bind(str(self.directory / program))
             listener.listen()
             arguments = [program, str(listener.fileno()), str(self.directory / "manager")]
+            # Python remembers whether it can seek in stdout. A pipe suits every later file.
             return subprocess.Popen(
                 [sys.executable, "-m", "tests.support.forking.server", *arguments],
-                stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
                 pass_fds=[listener.fileno()], cwd=_REPOSITORY, start_new_session=True,
             )  # fmt: skip
 
@@ -92,6 +100,7 @@ class _ServerPair:
         shutil.rmtree(self.directory, ignore_errors=True)
         for process in self.processes:
             process.stdin.close()
+            process.stdout.close()
 
 
 class Launcher:
