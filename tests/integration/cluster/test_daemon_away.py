@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+import socket
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from engine.networks.adapters.netns import enter_network
 from tests.integration.cluster.gateway import (
     Connection,
     ResponseCounts,
@@ -32,8 +34,9 @@ from tests.integration.cluster.lan import run
 from tests.integration.cluster.leftovers import find_swarm_leftovers
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.test_overlay import get_health, resolve
+from tests.integration.node.dns_client import RESOLVER, build_query
 from tests.integration.node.standby import find_standby
-from tests.support.waiting import wait_until
+from tests.support.waiting import read_process_state, wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
 
@@ -113,6 +116,39 @@ def test_names_resolve_while_the_daemon_is_away(swarm: Cluster, client: Path, fa
         wait_for_more(results)
 
     assert (set(results), len(find_standby(worker))) == ({(1, 2)}, 1)
+
+
+def test_query_that_a_killed_daemon_has_not_read_is_answered(swarm: Cluster, client: Path) -> None:
+    """The query arrives just before the kill, and before the holder has noticed anything."""
+    worker = swarm[1]
+    (holder,) = find_standby(worker)
+    stopped = (holder, worker.process.pid)
+
+    with open_resolver_socket(client) as resolver, ExitStack() as stack:
+        stack.callback(wait_until_daemon_answers_names, worker)
+        stack.callback(worker.revive)
+        try:
+            for pid in stopped:
+                os.kill(pid, signal.SIGSTOP)
+            wait_until(lambda: {*map(read_process_state, stopped)} == {"T"}, "both to stop")
+            resolver.send(build_query("tasks.web"))
+        finally:
+            worker.crash()
+            os.kill(holder, signal.SIGCONT)
+
+        assert int.from_bytes(resolver.recv(4096)[6:8]) == 2  # the number of answers
+
+
+def open_resolver_socket(namespace: Path) -> socket.socket:
+    def connect() -> socket.socket:
+        enter_network(namespace)
+        resolver = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        resolver.settimeout(30)
+        resolver.connect(RESOLVER)
+        return resolver
+
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(connect).result()
 
 
 _UNMOUNT = (

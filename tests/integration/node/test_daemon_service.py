@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,8 @@ import pytest
 from tests.integration.node.conftest import new_node
 from tests.integration.node.node import Node
 from tests.support.waiting import wait_for_process, wait_until
+
+NEEDS_REAL_START = True  # as a service manager starts it
 
 # systemd passes sockets from descriptor 3 on, and names the receiver (sd_listen_fds(3)).
 _ACTIVATE = """
@@ -77,11 +80,15 @@ def test_socket_activation_serves_early_connections(node: Node, address: str) ->
                 [sys.executable, "-c", _ACTIVATE, str(listener.fileno()), *arguments],
                 pass_fds=[listener.fileno()], stdout=log, stderr=log, start_new_session=True,
             )  # fmt: skip
+        # With this copy open, a daemon that has failed would look like one that is silent.
+        listener.close()
 
-        wait_for_process(
-            node.process.pid, lambda: select.select([client], [], [], 0)[0], "the response", 30
-        )
-        assert client.recv(4096).startswith(b"HTTP/1.1 200 ")
+        what = f"the response; the daemon's log: {node.log}"
+        wait_for_process(node.process.pid, lambda: select.select([client], [], [], 0)[0], what, 30)
+        response = b""
+        with suppress(ConnectionResetError):
+            response = client.recv(4096)
+        assert response.startswith(b"HTTP/1.1 200 "), node.log.read_text()
 
     node.process.send_signal(signal.SIGTERM)
     assert node.process.wait(30) == 0
