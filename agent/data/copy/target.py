@@ -18,7 +18,7 @@ from agent.data.copy.staging_files import StaleFiles, invalidate_copies
 from agent.data.copy.volume_pass import VolumePass
 from agent.data.env import DataEnv, StepProgress
 from agent.data.safeguards.mounts import check_before_stop
-from agent.data.safeguards.space import check_space, stop_at_reserve
+from agent.data.safeguards.space import check_copy_space, stop_at_reserve
 from agent.data.sandbox.process import VolumeMount, find_program
 from agent.peers.client import PeerDialer
 from engine.volumes.staging import create_staging, get_plain_volume
@@ -54,7 +54,7 @@ class CopyTarget:
                 for index in range(len(step.Offer.Volumes))
             ]
             if passes and not step.IsFinal:
-                await check_space(env, name, *await measure_missing(passes))
+                await check_copy_space(env, name, *await measure_missing(passes))
             work = []
             for volume in passes:
                 entries = select_stale(volume.listing, stamps.get(volume.remote.name, set()))

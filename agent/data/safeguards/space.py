@@ -11,11 +11,17 @@ import structlog
 from msgspec.structs import replace
 
 from agent.data.env import DataEnv
-from agent.data.safeguards.core.reserve import BACKGROUND_RESERVE, RESERVE, Reserve
+from agent.data.safeguards.core.reserve import (
+    BACKGROUND_RESERVE,
+    OLD_COPY_RESERVE,
+    RESERVE,
+    Reserve,
+)
 from agent.health.disks import read_space
 from engine.containers.stop import kill
 from engine.volumes.record import VolumeRecord
 from engine.volumes.staging import discard_staging
+from skep.api.behavior_changes.v0_5_data import DISK_RESERVE
 from skep.api.errors import Internal, NoSpaceLeft, SkepError
 from skep.api.labels.table.services import VOLUME_BACKGROUND
 from skep.api.types.volume_steps import STAGING_PREFIX, STANDBY_PREFIX
@@ -26,6 +32,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _IDLE_POLL_S: Final = 0.05
+_UNGUARDED_POLL_S: Final = 0.25
 
 
 async def check_space(
@@ -33,6 +40,12 @@ async def check_space(
 ) -> None:
     """Check that more data fits into a staging volume. Errors: NoSpaceLeft, OSError."""
     await _check(env, name, _choose_reserve(env, name), max(needed_bytes, 0), max(needed_inodes, 0))
+
+
+async def check_copy_space(env: DataEnv, name: str, needed_bytes: int, needed_inodes: int) -> None:
+    """As `check_space`, for a copy from another node, which is checked at every level."""
+    reserve = _choose_reserve(env, name) or OLD_COPY_RESERVE
+    await _check(env, name, reserve, max(needed_bytes, 0), max(needed_inodes, 0))
 
 
 async def stop_at_reserve(env: DataEnv, name: str, work: Awaitable[T]) -> T:
@@ -97,21 +110,26 @@ async def _end_task(env: DataEnv, container_id: str, reason: str) -> bool:
 
 
 async def _check(
-    env: DataEnv, name: str, reserve: Reserve, needed_bytes: int = 0, needed_inodes: int = 0
+    env: DataEnv, name: str, reserve: Reserve | None, needed_bytes: int = 0, needed_inodes: int = 0
 ) -> float:
     """Check a volume's disk, and return the time until the next check."""
+    if reserve is None:
+        return _UNGUARDED_POLL_S
     space = await asyncio.to_thread(read_space, env.volumes.disk.mountpoint(name))
     if shortage := reserve.explain_shortage(space, needed_bytes, needed_inodes):
         raise NoSpaceLeft(f"{shortage}; free some space on this node, or choose another node")
     return reserve.compute_poll_s(space)
 
 
-def _choose_reserve(env: DataEnv, name: str) -> Reserve:
-    """Return a volume's reserve. One background volume decides for its whole operation."""
+def _choose_reserve(env: DataEnv, name: str) -> Reserve | None:
+    """Return a volume's reserve, if any. One background volume decides for its whole operation."""
     volumes = _list_staging(env)
     background_ids = {v.staging_for for v in volumes if VOLUME_BACKGROUND.name in (v.labels or {})}
     is_background = any(v.name == name and v.staging_for in background_ids for v in volumes)
-    return BACKGROUND_RESERVE if is_background or name.startswith(STANDBY_PREFIX) else RESERVE
+    if is_background or name.startswith(STANDBY_PREFIX):
+        return BACKGROUND_RESERVE
+    level = env.containers.settings.compatibility_level
+    return None if DISK_RESERVE.is_disabled_at(level) else RESERVE
 
 
 def _list_staging(env: DataEnv) -> list[VolumeRecord]:

@@ -51,7 +51,7 @@ async def back_up_volumes(env: ClusterEnv, request: BackupRequest) -> list[Volum
             if any(location.name in status.Volumes for status in statuses):
                 continue
             first = SetMember(find_backup_settings(tx, location.name, location.owner), location)
-            members = find_backup_set(tx, first, labelled, index)
+            members = find_backup_set(tx, first, labelled, index, request.Volumes)
             notes = [
                 warning
                 for member in members

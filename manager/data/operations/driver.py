@@ -11,10 +11,18 @@ from manager.data.operations.steps import StepFailed, run_step
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.node_release import has_engine_0_5
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
+from skep.api.behavior_changes.v0_5_data import LISTINGS_OF_OLD_NODES
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import StepEvent, VolumeStep
+from skep.api.types.volume_steps import (
+    ForgetClusterSnapshots,
+    ForgetSnapshots,
+    StepEvent,
+    VolumeStep,
+)
 from skep.process.clock import Clock
 
 T = TypeVar("T")
@@ -69,6 +77,14 @@ class OperationRun:
         """Run a step on a node. Errors: StepFailed, Unavailable."""
         if (node := self.view().nodes.get(node_id)) is None:
             raise StepFailed("its node was removed from the swarm")
+        is_risky = isinstance(
+            step, ForgetSnapshots | ForgetClusterSnapshots
+        ) and not has_engine_0_5(node)
+        if is_risky and not is_change_disabled(self.view(), LISTINGS_OF_OLD_NODES):
+            raise StepFailed(
+                f"{node.display_name} runs a release before 0.5.0, which may delete intact "
+                "snapshots if it cannot read another one: upgrade it"
+            )
         try:
             return await run_step(
                 self.open_stream, node, step, result_type, self._set_progress, self.view().version

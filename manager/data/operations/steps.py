@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from manager.state.objects.node import Node
-from manager.state.queries.node_release import has_engine_0_4, has_engine_0_5
+from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import is_unreachable, is_up
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -22,8 +22,6 @@ from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import (
     STEP_PATH,
     STEP_VERSION_PARAMETER,
-    ForgetClusterSnapshots,
-    ForgetSnapshots,
     StepEvent,
     VolumeStep,
 )
@@ -71,11 +69,6 @@ async def run_step(
     if not is_up(node) or is_unreachable(node):
         raise Unavailable(f"{name} {'does not answer' if is_up(node) else 'is down'}")
     check_node_release(node)
-    if isinstance(step, ForgetSnapshots | ForgetClusterSnapshots) and not has_engine_0_5(node):
-        raise StepFailed(
-            f"{name} runs a release before 0.5.0, which may delete intact snapshots if it cannot "
-            "read another one: upgrade it"
-        )
     try:
         with closing(await open_stream(node.id, _build_head(step, version))) as stream:
             event = await _read_last_event(stream, on_progress)

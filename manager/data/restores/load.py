@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from manager.data.operations.driver import OperationRun
 from manager.data.operations.steps import StepLacksSpace
 from manager.data.operations.task_output import read_last_lines
-from manager.data.restores.core.load_script import describe_lost_writes
+from manager.data.restores.core.load_script import IMAGE_WRITES, describe_lost_writes
 from manager.data.restores.core.load_task import (
     build_load_task,
     explain_load,
@@ -27,6 +27,9 @@ from manager.state.objects.restore import DumpLoad
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.compatibility import is_change_disabled
+from skep.api.behavior_changes.v0_5_data import LOADS_ELSEWHERE
+from skep.api.databases import declares_database
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_LOAD
@@ -69,11 +72,17 @@ async def load_dump(
         is_stopped = task is None or task.desired_state > TaskState.COMPLETE
         outcome = "was interrupted" if is_stopped else "has failed"
         raise Conflict(f"the command of {BACKUP_LOAD.name} {outcome}: {_explain_failure(task)}")
-    if paths := list_other_paths(service, [*targets.values()]):
-        output = "\n".join(await read_last_lines(run, task))
-        for note in map(describe_lost_writes, paths):
-            if note in output:
-                await run.add_note(f"warning: {note}")
+    paths = list_other_paths(service, [*targets.values()])
+    if paths or _permits_writes_below(run.view(), service):
+        lines = await read_last_lines(run, task)
+        notes = [note for note in map(describe_lost_writes, paths) if note in "\n".join(lines)]
+        for note in (*notes, *(line for line in lines if line.startswith(IMAGE_WRITES))):
+            await run.add_note(f"warning: {note}")
+
+
+def _permits_writes_below(state: State, service: Service) -> bool:
+    """Return whether the level lets a load succeed whose discarded files may be mere logs."""
+    return is_change_disabled(state, LOADS_ELSEWHERE) and not declares_database(service.spec.Labels)
 
 
 def _get_load(operation: VolumeOperation, index: int) -> DumpLoad:
@@ -97,14 +106,16 @@ def _create_task(
     tx: Transaction,
     operation: VolumeOperation,
 ) -> VolumeOperation:
+    service = _require_service(tx, load)
     task = build_load_task(
-        _require_service(tx, load),
+        service,
         load,
         operation_id=operation.id,
         node_id=operation.target_node_id,
         data_volumes={path: build_staging_name(operation.id, n) for n, path in targets.items()},
         dump_volume=dump_volume,
         now_ns=tx.now_ns,
+        permits_writes_below=_permits_writes_below(tx, service),
     )
     tx.tasks.create(with_wire_version(tx, adapt(task, operation)))
     for index, target in targets.items():

@@ -34,12 +34,14 @@ from manager.state.core.query import View
 from manager.state.core.tables import NODES
 from manager.state.objects.node import Node
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_down_but_serving
 from manager.state.queries.previews import get_preview_id
 from manager.state.queries.standby_copies import list_standby_copies
 from manager.state.queries.volume_ids import VolumeID, find_backup_record
 from manager.state.refs import resolve
 from manager.tunnel.tunnels import OpenStream
+from skep.api.behavior_changes.v0_5_data import PARTIAL_RESTORES
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError
 from skep.api.ids import new_object_id
 from skep.api.types.restores import RecoveryPlan, RecoveryRequest, RestorePlan
@@ -86,7 +88,8 @@ async def recover_nodes(
         for name in list_wanted_volumes(group, request.Without)
         if request.Repository or not is_newest_data(view, name, location.owner, offered.get(name))
     ]
-    snapshots = await _read_all(env, open_stream, volumes, request.Repository)
+    warnings = plan.Warnings if is_change_disabled(view, PARTIAL_RESTORES) else None
+    snapshots = await _read_all(env, open_stream, volumes, request.Repository, warnings)
     arrivals = defaultdict[str, list[VolumeConsumer]](list)
     for (location, group), offered in zip(groups, offers, strict=True):
         group_request = GroupRequest(
@@ -181,9 +184,16 @@ def _is_disposable(view: View, stack: str, group: DataGroup, request: RecoveryRe
 
 
 async def _read_all(
-    env: ClusterEnv, open_stream: OpenStream, volumes: Sequence[VolumeID], named: str
+    env: ClusterEnv,
+    open_stream: OpenStream,
+    volumes: Sequence[VolumeID],
+    named: str,
+    warnings: list[str] | None = None,
 ) -> dict[VolumeID, Sequence[StoredSnapshot] | str]:
-    """Return each volume's snapshots or an error message. Each repository is listed once."""
+    """Return each volume's snapshots or an error message. Each repository is listed once.
+
+    warnings:  accept a partial listing, and append a message about it here.
+    """
     view, results = env.store.view(), dict[VolumeID, Sequence[StoredSnapshot] | str]()
     repositories, users = dict[str, Repository](), defaultdict[str, list[VolumeID]](list)
     for volume in volumes:
@@ -199,7 +209,7 @@ async def _read_all(
     async def read(repository: Repository) -> None:
         ids = users[repository.secret]
         try:
-            snapshots = await read_snapshots(env, open_stream, repository, "", "export")
+            snapshots = await read_snapshots(env, open_stream, repository, "", "export", warnings)
         except Conflict as error:
             results.update(dict.fromkeys(ids, error.message))
         else:

@@ -9,7 +9,9 @@ from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.snapshots import find_repository, read_snapshots
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
+from manager.state.queries.compatibility import is_change_disabled
 from manager.tunnel.tunnels import OpenStream
+from skep.api.behavior_changes.v0_5_data import PARTIAL_RESTORES
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
 from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
@@ -37,8 +39,10 @@ async def restore_volume(
         snapshots = await read_snapshots(
             env, open_stream, repository, request.Volume, "export", problems
         )
-    if problems and not request.Snapshot:
-        raise Conflict(f"{problems[0]}. To restore a readable snapshot, name it with --snapshot")
+        if problems and not (request.Snapshot or is_change_disabled(view, PARTIAL_RESTORES)):
+            raise Conflict(
+                f"{problems[0]}. To restore a readable snapshot, name it with --snapshot"
+            )
     operation_id = new_object_id()
 
     def change(tx: Transaction) -> RestorePlan:

@@ -31,6 +31,8 @@ from manager.state.queries.node_status import (
 )
 from manager.state.queries.targets import is_target
 from skep.api.behavior_changes.v0_4 import ABSENT_DAEMON_UPDATES
+from skep.api.behavior_changes.v0_5_data import VOLUMES_OF_ABSENT_DAEMONS
+from skep.api.labels.backups import has_backup_settings
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability
 
@@ -133,9 +135,15 @@ def is_pinned(view: View | Transaction, task: Task) -> bool:
     return not any(fits_any(task, {node.id: node}) for node in view.nodes.scan())
 
 
+def may_wait_for_volumes(view: View | Transaction, service: Service) -> bool:
+    """Return whether a service's tasks wait for a volume without a home, which may be a cache."""
+    is_disabled = is_change_disabled(view, VOLUMES_OF_ABSENT_DAEMONS)
+    return not is_disabled or has_backup_settings(service.spec)
+
+
 def _writes_exposed_volume(view: View | Transaction, service: Service, task: Task) -> bool:
     """Return whether a task's replacement waits for its node: data_loss/core/absent_nodes.py."""
-    return any(
+    return may_wait_for_volumes(view, service) and any(
         mount.is_writable
         and mount.storage is VolumeStorage.LOCAL
         and not is_volume_protected(view, service, mount.name, task.slot)

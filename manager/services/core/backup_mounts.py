@@ -10,9 +10,12 @@ from msgspec import Struct
 from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.databases import map_recipe_labels
 from manager.state.objects.owners import get_owner
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.replication import is_replication_group
 from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.behavior_changes.v0_5_data import IMAGE_VOLUME_BACKUPS
+from skep.api.databases import declares_database
 from skep.api.labels.backups import (
     COMMAND_LABELS,
     get_mount_backup_labels,
@@ -115,7 +118,15 @@ def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[La
         if mount.Type == "volume"
         for slot, volume in list_volume_names(spec, mount)
     ]  # fmt: skip
-    if (image_labels := _derive_image_labels(service_labels, mounts)) or recipes:
+    if (
+        not is_change_disabled(state, IMAGE_VOLUME_BACKUPS)
+        or declares_database(spec.Labels)
+        or is_replication_group(spec)
+    ):
+        image_labels = _derive_image_labels(service_labels, mounts)
+    else:
+        image_labels = {} if _has_dump_of_mount(service_labels, mounts) else service_labels
+    if image_labels or recipes:
         mounts += [
             LabelledMount(
                 volume=volume, spec=spec, owner=owner, slot=slot, target="", is_written=True,
@@ -136,13 +147,17 @@ def _derive_image_labels(service_labels: Labels, mounts: Sequence[LabelledMount]
     """
     written = [mount for mount in mounts if mount.is_written]
     labels = {**service_labels}
-    if BACKUP_DUMP.is_set(labels) and any(mount.service_labels for mount in written):
+    if _has_dump_of_mount(labels, mounts):
         labels = _drop_commands(labels)
     sources = [mount.mount_labels for mount in written if mount.mount_labels]
     if sources and not BACKUP_SCHEDULE.is_set(labels):
         labels = _drop_commands(next(filter(BACKUP_SCHEDULE.read, sources), sources[0])) | labels
     # Without any label, they would not be in one set with a volume that has only commands.
     return labels or ({BACKUP_SCHEDULE.name: "off"} if sources or service_labels else {})
+
+
+def _has_dump_of_mount(service_labels: Labels, mounts: Sequence[LabelledMount]) -> bool:
+    return BACKUP_DUMP.is_set(service_labels) and any(mount.service_labels for mount in mounts)
 
 
 def _drop_commands(labels: Labels) -> dict[str, str]:

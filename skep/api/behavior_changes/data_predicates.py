@@ -19,6 +19,7 @@ from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.backups import get_mount_backup_labels, list_backup_labels
 from skep.api.labels.row import Label
 from skep.api.labels.table.backups import (
+    BACKUP_BEFORE,
     BACKUP_DUMP,
     BACKUP_LOAD,
     BACKUP_ON_DEPLOY,
@@ -45,6 +46,7 @@ from skep.api.writers import (
 )
 
 _SERVICE_NAME: Final = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
+_SHELL_ARGUMENT: Final = re.compile(r"\$\{?[0-9@*#]")
 _PER_REPLICA: Final = ".Task."
 _SINGLE_VALUED: Final = re.compile(r"\s*([\w.-]+)\s*==\s*([^/]*?)\s*")
 
@@ -90,6 +92,16 @@ def has_volume_without_home(spec: ServiceSpec) -> bool:
     return spec.Mode.Replicated is not None and has_volume(spec) and not _has_homes(spec)
 
 
+def has_backup_labels_without_home(spec: ServiceSpec) -> bool:
+    """Return whether such a service has backup labels, which show that its data matters."""
+    return has_volume_without_home(spec) and bool(list_backup_labels(spec))
+
+
+def copies_live_files(spec: ServiceSpec) -> bool:
+    """Return whether a service's backups neither stop it nor run a command in it."""
+    return not any(_has_label(spec, label) for label in (BACKUP_STOP, BACKUP_DUMP, BACKUP_BEFORE))
+
+
 def has_automatic_backups(spec: ServiceSpec) -> bool:
     """Return whether a schedule or a deploy starts backups of a service's volumes."""
     return _has_label(spec, BACKUP_SCHEDULE) or _has_label(spec, BACKUP_ON_DEPLOY)
@@ -100,19 +112,22 @@ def has_stop_backups(spec: ServiceSpec) -> bool:
     return _has_label(spec, BACKUP_STOP)
 
 
-def has_dump(spec: ServiceSpec) -> bool:
-    """Return whether a service has a dump command."""
-    return _has_label(spec, BACKUP_DUMP)
-
-
 def has_load(spec: ServiceSpec) -> bool:
     """Return whether a service has a load command."""
     return _has_label(spec, BACKUP_LOAD)
 
 
+def may_load_differently(spec: ServiceSpec) -> bool:
+    """Return whether a load command reads its arguments, or is that of several volumes."""
+    commands = [*filter(None, map(BACKUP_LOAD.read, list_backup_labels(spec)))]
+    return len({*commands}) < len(commands) or any(map(_SHELL_ARGUMENT.search, commands))
+
+
 def may_skip_image_volumes(spec: ServiceSpec) -> bool:
     """Return whether a service has a dump, or a volume with its own backup labels."""
-    return has_dump(spec) or any(map(get_mount_backup_labels, get_container(spec).Mounts))
+    return _has_label(spec, BACKUP_DUMP) or any(
+        map(get_mount_backup_labels, get_container(spec).Mounts)
+    )
 
 
 def backed_up_services(*conditions: Callable[[ServiceSpec], bool]) -> Predicate:

@@ -8,15 +8,17 @@ from typing import Final
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.behavior_changes.data_predicates import (
     backed_up_services,
+    copies_live_files,
     has_automatic_backups,
+    has_backup_labels_without_home,
     has_database_mount,
-    has_dump,
     has_guarded_data,
     has_load,
     has_several_volumes,
     has_stop_backups,
     has_volume_without_home,
     list_second_servers,
+    may_load_differently,
     may_skip_image_volumes,
 )
 from skep.api.behavior_changes.stored import no_object, services
@@ -48,7 +50,7 @@ RESTARTED_TASK_CONTAINERS: Final = _corrected(
     "the container of a task with a database or other guarded data",
     "runs beside the task's replacement after `docker restart` or `docker start`",
     "keeps its task through `docker restart`, and does not start beside the replacement",
-    affects=no_object,
+    affects=services(has_guarded_data),
 )
 ENDED_TASK_CONTAINERS: Final = _gated(
     "the container of an ended task with a database or other guarded data",
@@ -60,15 +62,21 @@ DATABASE_MOUNTS: Final = _corrected(
     "a database's volume in a backup or restore",
     "is any volume of a known image",
     "includes Redis and Valkey, but no volume of settings, sockets, logs or dumps",
-    affects=backed_up_services(has_database_mount),
+    affects=backed_up_services(has_database_mount, copies_live_files),
 )
-VOLUMES_OF_ABSENT_DAEMONS: Final = _corrected(
-    "a task that writes to a named volume without a home, while its node answers without a daemon",
+BACKED_UP_VOLUMES_OF_ABSENT_DAEMONS: Final = _corrected(
+    "a task with backup labels but no home, while its node answers without a daemon",
     "is replaced on another node, with an empty volume",
+    "stays until the node reconnects, stops answering or is drained",
+    affects=services(has_backup_labels_without_home),
+)
+VOLUMES_OF_ABSENT_DAEMONS: Final = _gated(
+    "a task that writes to a named volume without a home, while its node answers without a daemon",
+    "is replaced on another node, with an empty volume, unless it has backup labels",
     "stays until the node reconnects, stops answering or is drained",
     affects=services(has_volume_without_home),
 )
-DRAINS_AFTER_MOVES: Final = _corrected(
+DRAINS_AFTER_MOVES: Final = _gated(
     "`skep node drain --move-data` or `skep node rm`, if it is interrupted during the moves",
     "never drains the node",
     "drains the node once the moves have completed",
@@ -80,7 +88,7 @@ ERRORS_OF_PLANNED_STOPS: Final = _corrected(
     "causes it only if requests fail for 30 seconds",
     affects=no_object,
 )
-IMAGE_VOLUME_BACKUPS: Final = _corrected(
+IMAGE_VOLUME_BACKUPS: Final = _gated(
     "a volume that an image declares, beside one with a dump or with its own backup labels",
     "has no backup, and keeps `skep node recover` from starting its service",
     "is backed up as files",
@@ -98,22 +106,28 @@ RESTORES_BESIDE_OLD_TASKS: Final = _corrected(
     "fails, and leaves them on their old data",
     affects=no_object,
 )
-UNPROVEN_REPLACEMENTS: Final = _corrected(
+UNPROVEN_REPLACEMENTS: Final = _gated(
     "`skep volume prune`, while a service of the volume has no healthy task",
     "deletes the volume's kept copies",
     "spares them, unless it has `--force`",
     affects=no_object,
 )
 RECOVERIES_AFTER_RESTORES: Final = _corrected(
-    "`skep node recover`, for a volume without a backup since its last restore",
+    "`skep node recover`, for a volume without a backup since its restore from a snapshot",
     "takes the newest backup of the replaced data",
-    "takes the restored snapshot, or else asks for `--from-backups`",
+    "takes the restored snapshot",
     affects=no_object,
+)
+OUTDATED_BACKUPS: Final = _gated(
+    "`skep node recover`, if all backups are of data that was since replaced, deleted or released",
+    "takes the newest, at most with a warning",
+    "needs `--from-backups`",
+    affects=backed_up_services(),
 )
 STOPPED_VOLUME_SETS: Final = _corrected(
     "a service with several volumes and `skep.backup.stop`",
     "stops for each volume's backup",
-    "stops once for the backup of all",
+    "stops once for the volumes that are due, or named, together",
     affects=backed_up_services(has_several_volumes, has_stop_backups),
 )
 HOME_ADVICE: Final = _corrected(
@@ -143,7 +157,7 @@ RESTORES_GO_FIRST: Final = _gated(
 DISCARDED_VOLUMES: Final = _corrected(
     "the backups of a lost volume, after the release of its home",
     "count for the new, empty volume",
-    "do not count for it, and a recovery takes them only with `--from-backups`",
+    "do not count for it in listings and metrics",
     affects=no_object,
 )
 SHRUNKEN_BACKUPS: Final = _corrected(
@@ -152,13 +166,25 @@ SHRUNKEN_BACKUPS: Final = _corrected(
     "gets a warning, and displaces no earlier snapshot",
     affects=no_object,
 )
+DOUBTFUL_BACKUP_FINDINGS: Final = _gated(
+    "a backup that has shrunk to under a quarter, or makes no progress for ten minutes",
+    "passes `skep status --strict`",
+    "is a warning of `skep status`",
+    affects=backed_up_services(),
+)
 PARTIAL_LISTINGS: Final = _corrected(
     "a repository with an unreadable snapshot",
-    "is listed, pruned and restored from as if that snapshot did not exist",
-    "fails listings, prunes, and restores that name no snapshot",
+    "is listed and pruned as if that snapshot did not exist",
+    "fails listings and prunes",
     affects=no_object,
 )
-LISTINGS_OF_OLD_NODES: Final = _corrected(
+PARTIAL_RESTORES: Final = _gated(
+    "a restore or a recovery from a repository with an unreadable snapshot",
+    "takes the newest readable snapshot, at most with a warning",
+    "fails, unless it names a snapshot",
+    affects=no_object,
+)
+LISTINGS_OF_OLD_NODES: Final = _gated(
     "a repository that only nodes of 0.4.0 can open",
     "is pruned, and restored from",
     "is not pruned, and needs `--snapshot` for any but the last good backup",
@@ -170,7 +196,7 @@ REFUSED_DELETIONS: Final = _corrected(
     "fails",
     affects=no_object,
 )
-DISK_RESERVE: Final = _corrected(
+DISK_RESERVE: Final = _gated(
     "a move, a restore or a backup of the cluster on a nearly full disk",
     "can fill the disk",
     "fails at a reserve of 1 %, between 64 and 512 MiB",
@@ -200,9 +226,15 @@ NAMESAKE_BACKUPS: Final = _corrected(
     "is backed up as its labels say",
     affects=no_object,
 )
-LOADS_ELSEWHERE: Final = _corrected(
-    "a load command that leaves its volume unchanged, or writes to a volume below it",
+LOADS_WITHOUT_EFFECT: Final = _corrected(
+    "a load command that leaves its volume unchanged",
     "may count as a successful restore",
+    "fails the restore",
+    affects=services(has_load),
+)
+LOADS_ELSEWHERE: Final = _gated(
+    "a load command that also writes to a volume below its own",
+    "succeeds, at most with a warning that these files are discarded",
     "fails the restore",
     affects=services(has_load),
 )
@@ -210,11 +242,11 @@ LOAD_ARGUMENTS: Final = _corrected(
     "a load command",
     "gets no arguments, and one volume",
     "gets the service's arguments, and all restored volumes with the same dump and load",
-    affects=services(has_load),
+    affects=services(may_load_differently),
 )
 BACKUP_TURNS: Final = _corrected(
     "a dump that hangs",
-    "can hold up other scopes' backups and restores, and passes `skep status`",
-    "lets them pass, and is a warning after ten minutes",
-    affects=services(has_dump),
+    "can hold up other scopes' backups and restores",
+    "lets them pass",
+    affects=no_object,
 )

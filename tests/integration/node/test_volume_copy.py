@@ -25,6 +25,7 @@ from engine.adapters.mounts import detach, mount_private_tmpfs
 from engine.core.id_maps import IdMaps
 from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
+from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.errors import Conflict, Internal, NoSpaceLeft, Unavailable, Unsupported
 from skep.api.types.volume_steps import CopyVolumes, OfferVolumes, VolumeDefinition
 from skep.pki.certificates import CertificateRole, Identity
@@ -47,7 +48,9 @@ class CopyNode:
         self.name, self.root = name, root
         id_maps = IdMaps.from_text(f"0:{offset}:65536;0:{offset}:65536;") if offset else None
         volumes = replace(VolumesHarness().env, disk=LocalVolumeDisk(root, (offset, offset)))
-        settings = SimpleNamespace(current=SimpleNamespace(id_maps=id_maps))
+        settings = SimpleNamespace(
+            current=SimpleNamespace(id_maps=id_maps), compatibility_level=NEWEST_LEVEL
+        )
         store = SimpleNamespace(find={}.get)
         self.env = DataEnv(SimpleNamespace(volumes=volumes, store=store, settings=settings))
         certificates = FakeCertificates()

@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from manager.startup import bootstrap
+from skep.api.compatibility import CompatibilityLevel
 from tests.sim.cluster import faults
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.harness import install_shop, simulated
@@ -106,6 +108,29 @@ async def test_task_stays_with_its_volume_after_a_crash_of_the_daemon(cluster, e
         cluster["w1"].power_off()
 
     assert await wait_until(lambda: "m1" in list_cache_hosts(cluster), 45)
+
+
+@pytest.fixture
+def older_level(monkeypatch):
+    monkeypatch.setattr(bootstrap, "NEWEST_LEVEL", CompatibilityLevel.V0_4)
+
+
+@pytest.mark.usefixtures("older_level")
+@pytest.mark.parametrize("labels", [{}, {"skep.backup.keep": "last=3"}])
+@simulated(managers=1, workers=1)
+async def test_older_level_keeps_only_a_task_with_backup_labels_with_its_volume(cluster, labels):
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    mount = {"Type": "volume", "Source": "cache", "Target": "/cache"}
+    template = {"ContainerSpec": {"Image": "cache", "Mounts": [mount]}}
+    spec = {"Name": CACHE, "Labels": labels, "TaskTemplate": template}
+    await cluster.request("POST", "/services/create", spec)
+    assert await wait_until(lambda: list_cache_hosts(cluster) == ["w1"], 30)
+    await cluster.update_node(cluster["m1"], Availability="active")
+
+    cluster["w1"].daemon.process.kill()
+    await asyncio.sleep(60)
+
+    assert sorted(list_cache_hosts(cluster)) == (["w1"] if labels else ["m1", "w1"])
 
 
 @pytest.mark.parametrize(("off_after_s", "down_after_s"), [(2, 15.5), (60, 72.5)])

@@ -41,6 +41,8 @@ class Reserve(NamedTuple):
 
 
 RESERVE: Final = Reserve(0.01, 64 << 20, 512 << 20, 1000)
+OLD_COPY_RESERVE: Final = Reserve(0, 64 << 20, 64 << 20, 0)
+"""Below the compatibility level 0.5.0, only the start of a move has a reserve."""
 BACKGROUND_RESERVE: Final = Reserve(0.15, 128 << 20, 4 << 30, 30_000)
 """Large enough that background work never makes a disk count as low on space."""
 

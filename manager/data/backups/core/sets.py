@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -34,10 +34,12 @@ def find_backup_set(
     first: SetMember,
     labelled: Mapping[VolumeID, BackupSettings],
     index: SlotIndex | None = None,
+    named: Collection[str] | None = None,
 ) -> list[SetMember]:
     """Return a volume, and after it the other volumes of its set.
 
     labelled:  the result of `list_backup_settings`.
+    named:     the volumes that a user has asked for. Below the level of sets, no other one joins.
     """
     state, members, home = state.unfiltered, [first], first.location
     if replica := find_volume_member(state, home.name, home.owner):
@@ -51,6 +53,8 @@ def find_backup_set(
         return members
     group = find_group(state, home, index)
     for name in list_written_together(state, group, home.name)[1:]:
+        if named is not None and name not in named and is_change_disabled(state, VOLUME_SETS):
+            continue
         settings = select_settings(state, labelled, name, first.settings.owner)
         claims = [claim for claim in group.claims if name in claim.sources]
         location = DataLocation(name=name, owner=home.owner, node_id=home.node_id, claims=claims)

@@ -18,7 +18,9 @@ from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import list_volume_operations
+from skep.api.behavior_changes.v0_5_data import UNPROVEN_REPLACEMENTS
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, ListedCopy, PrunedCopy
 from skep.api.types.volume_operations import VolumeOperationPhase
@@ -104,6 +106,8 @@ def _find_need(view: View, answers: Answers, group: VolumeGroup) -> str:
 def _explain_unproven(view: View, group: VolumeGroup, copy: ListedCopy, now_ns: int) -> str:
     """Return why the data that has replaced a copy is not known to work; "" if it is."""
     if CopyKind.UNUSED.matches(copy.Name) or CopyKind.FAILED.matches(copy.Name):
+        return ""
+    if is_change_disabled(view, UNPROVEN_REPLACEMENTS):
         return ""
     view, risk = view.unfiltered, f"it may be the last data of {group.name} that works"
     verdicts = [*_iter_health(view, group.claim, now_ns)] if group.claim else []

@@ -10,6 +10,8 @@ from manager.orchestrator.drain.core.lifecycle import request_drain
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.compatibility import is_change_disabled
+from skep.api.behavior_changes.v0_5_data import DRAINS_AFTER_MOVES
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.volume_operations import VolumeOperationPhase
 
@@ -20,7 +22,8 @@ def add_drains(
     """Make drains, given by node id, wait for all of these moves; return the updated moves."""
     if not moves:
         _start_drains(tx, drains)
-    if tx.schema < FIELDS[VolumeOperation]["drains"]:
+    # The client then starts the drains, unless its user interrupts it.
+    if tx.schema < FIELDS[VolumeOperation]["drains"] or is_change_disabled(tx, DRAINS_AFTER_MOVES):
         return [*moves]
     return [
         tx.volume_operations.update(replace(move, drains={**move.drains, **drains}))

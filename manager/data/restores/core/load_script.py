@@ -12,6 +12,9 @@ from typing import Final
 
 from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_LOAD
 
+IMAGE_WRITES: Final = "the command has written to a volume of the image, at"
+"""The start of a line that the script may print."""
+
 # An image may have only a shell. Without `stat`, a file that becomes newer than the dump has
 # changed. A listing ends once it is longer than `$2`, since a load may write millions of files.
 _FUNCTIONS: Final = r"""
@@ -44,27 +47,34 @@ fail() { say "$@"; exit 1; }
 
 
 def build_load_script(
-    command: str, dump_path: str, staged: Mapping[str, str], other_paths: Sequence[str]
+    command: str,
+    dump_path: str,
+    staged: Mapping[str, str],
+    other_paths: Sequence[str],
+    *,
+    permits_writes_below: bool = False,
 ) -> str:
     """Return a script that passes its arguments on to the command.
 
     staged:       by the path of each volume to fill, a path that shows it without mounts below it.
     other_paths:  where the service has data that the load does not replace.
+    permits_writes_below:  only name the writes to a volume below one to fill, and do not fail.
     """
+    refuse = "say" if permits_writes_below else "fail"
     before, after = [f"skep_dump={quote(dump_path)}"], []
     pattern = "|".join(map(quote, staged))
     before.append(f"is_staged() {{ case $1 in {pattern}) true ;; *) false ;; esac; }}")
     for n, target in enumerate(map(quote, staged)):
         before.append(f"skep_image{n}=$(list_image_volumes {target})")
         after.append(
-            f'[ "$(list_image_volumes {target})" = "$skep_image{n}" ] || fail '
-            f'"the command has written to a volume of the image, at" $(find_image_volumes {target})'
+            f'[ "$(list_image_volumes {target})" = "$skep_image{n}" ] || {refuse} '
+            f'"{IMAGE_WRITES}" $(find_image_volumes {target})'
             + quote(
                 ", which it cannot fill: mount the dump's volume at that path, and restore again"
             )
         )
     for n, path in enumerate(other_paths):
-        action = "fail" if any(is_below(path, target) for target in staged) else "say"
+        action = refuse if any(is_below(path, target) for target in staged) else "say"
         before.append(f"skep_other{n}=$(list {quote(path)})")
         message = quote(describe_lost_writes(path))
         after.append(f'! has_changed {quote(path)} "$skep_other{n}" || {action} {message}')

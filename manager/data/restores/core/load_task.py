@@ -88,13 +88,18 @@ def build_load_task(
     data_volumes: Mapping[str, str],
     dump_volume: str,
     now_ns: int,
+    permits_writes_below: bool,
 ) -> Task:
     """Return the task that loads the dump in `dump_volume` into `data_volumes`, given by path."""
     template = service.spec.TaskTemplate.ContainerSpec
     assert template is not None
     staged = {target: f"{_STAGED_FOLDER}/{n}" for n, target in enumerate(data_volumes)}
     script = build_load_script(
-        load.command, f"{_DUMP_FOLDER}/{DUMP_FILE}", staged, list_other_paths(service, [*staged])
+        load.command,
+        f"{_DUMP_FOLDER}/{DUMP_FILE}",
+        staged,
+        list_other_paths(service, [*staged]),
+        permits_writes_below=permits_writes_below,
     )
     request = OneOffRequest(Entrypoint=["/bin/sh", "-c", script, "load"], Cmd=template.Args)
     task = build_one_off(service, request, TaskLocation(load.slot, node_id), load.task_id, now_ns)

@@ -37,12 +37,14 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.scopes import has_volume_access, may_use_volume
 from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.behavior_changes.v0_5_data import OUTDATED_BACKUPS
 from skep.api.errors import Conflict
 from skep.api.types.claims import describe_data
 from skep.api.types.node_volumes import VolumeStorage
@@ -222,8 +224,10 @@ def _choose_source(
             return None
         plan.Warnings.append(problem)
     stored, warnings, lack = None, list[str](), ""
+    takes_outdated = is_change_disabled(state, OUTDATED_BACKUPS) and not request.is_takeover
+    backup_request = replace(request, use_copies=False) if takes_outdated else request
     try:
-        choice = choose_backup(state, request, source, owner, snapshots)
+        choice = choose_backup(state, backup_request, source, owner, snapshots)
         stored, warnings = choice.stored, choice.warnings
     except NoSuchSnapshot as error:
         lack = error.message if snapshots else f"{describe_data(source)} has no backup"

@@ -14,6 +14,7 @@ from manager.data.restores.core.order import is_taken_before, would_be_recorded
 from manager.data.status.core.proof_inputs import find_proven_ns
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.access import NO_SCOPE
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.data_owners import (
     find_snapshot_scope,
     get_scope_id,
@@ -28,6 +29,7 @@ from manager.state.refs import get_cluster
 from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.behavior_changes.v0_5_data import LISTINGS_OF_OLD_NODES
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.access import get_scope_name
 from skep.api.types.restores import SnapshotStatus, VolumeRestoreRequest
@@ -326,7 +328,8 @@ def _compare_with_record(
     """Warn if the last good backup would have been chosen, but is not listed. Errors: Conflict."""
     record = find_backup_record(state, request.Volume, chosen.snapshot.Owner)
     good = record.last_good if record else None
-    if chosen.old_node and not (good and good.snapshot_id == chosen.snapshot.ID):
+    is_doubtful = chosen.old_node and not is_change_disabled(state, LISTINGS_OF_OLD_NODES)
+    if is_doubtful and not (good and good.snapshot_id == chosen.snapshot.ID):
         raise Conflict(
             f"{chosen.old_node} runs a release before 0.5.0, whose list of snapshots may be "
             f"incomplete: upgrade it, or use `skep volume restore {request.Volume} --snapshot "

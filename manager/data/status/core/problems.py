@@ -21,10 +21,12 @@ from manager.state.objects.backup import (
     VolumeBackup,
 )
 from manager.state.objects.volume_operation import STALL_MINUTES, VolumeOperation
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import find_valid_backup, list_volume_operations
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.redaction import hide_in_text
 from skep.api.anonymous_volumes import is_any_anonymous_volume_name
+from skep.api.behavior_changes.v0_5_data import DOUBTFUL_BACKUP_FINDINGS
 from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -52,7 +54,8 @@ def list_problems(view: View, now_ns: int) -> list[Finding]:
         f for record in view.backup_repositories for f in _check_repository(view, record, now_ns)
     ]
     operations = [_report_stuck(o) for o in view.volume_operations if is_stuck(o, now_ns)]
-    operations += [_report_stalled(o) for o in view.volume_operations if _is_stalled_backup(o)]
+    if not is_change_disabled(view, DOUBTFUL_BACKUP_FINDINGS):
+        operations += [_report_stalled(o) for o in view.volume_operations if _is_stalled_backup(o)]
     return [*_check_pause(view), *backups, *repositories, *operations]
 
 

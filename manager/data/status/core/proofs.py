@@ -10,8 +10,10 @@ from manager.reporting.finding import FindingSubject, is_recent
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.core.query import View
 from manager.state.objects.backup import BackupFailure, TrialRecord, VolumeBackup
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import find_valid_backup, is_backup_outdated
 from skep.api.access.redaction import hide_in_text
+from skep.api.behavior_changes.v0_5_data import DOUBTFUL_BACKUP_FINDINGS
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 
@@ -44,6 +46,8 @@ def check_proof(
     elif trial and trial.obstacle and _is_lasting(trial) and is_current(trial.obstacle):
         message = f"its last trial restore was inconclusive: {hide_in_text(trial.obstacle.message)}"
         yield subject.report(Level.WARNING, "backup-unproven", message, retry)
+    if is_change_disabled(view, DOUBTFUL_BACKUP_FINDINGS):
+        return
     is_relevant = record.schedule or is_recent(last.time_ns, now_ns)
     if record.last_full and is_relevant and not last.is_empty:  # `backup-empty` reports that
         message, command = describe_shrinkage(record), f"skep volume backups {name}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from manager.inventory.core.locations import list_slot_tasks
 from manager.inventory.core.mounts import has_named_volumes, list_data_volumes
+from manager.orchestrator.core.anchors import may_wait_for_volumes
 from manager.orchestrator.data_loss.core.exposure import list_exposed_volumes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -34,7 +35,7 @@ def explain_wait_for_volume(state: View | Transaction, task: Task) -> str:
     if not may_get_traffic(node) or node.spec.Availability == NodeAvailability.DRAIN:
         return ""
     volumes = {*list_exposed_volumes(state, service, task.api_slot)} & {*list_data_volumes(last)}
-    if not volumes:
+    if not volumes or not may_wait_for_volumes(state, service):
         return ""
     return (
         f"waits for the volume {min(volumes)} on {node.display_name}, whose daemon is away: start "

@@ -19,6 +19,7 @@ from agent.data.staging import check_install
 from engine.adapters.mounts import detach, mount_private_tmpfs
 from engine.containers.wait import wait
 from engine.volumes.staging import create_staging
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import NoSpaceLeft, Unavailable
 from skep.api.reasons.tasks import TaskReason, parse_task_error
 from skep.api.types import volume_steps as steps
@@ -154,3 +155,16 @@ async def test_backup_has_the_last_write_to_a_mapped_file(node, case, monkeypatc
     restored, _ = await node.fetch(await node.back_up(IsStopped=True))
 
     assert (restored / path.name).read_bytes() == b"2"
+
+
+async def test_older_level_lets_a_restore_use_the_reserve(node, disk):
+    await node.create_repository()
+    dump = "head -c 100000000 /dev/zero"
+    snapshot = await node.back_up(ContainerID=await node.start_container(), Dump=dump)
+    with pytest.raises(NoSpaceLeft):
+        await node.fetch(snapshot)
+    node.env.containers.settings.compatibility_level = CompatibilityLevel.V0_4
+
+    staging, _ = await node.fetch(snapshot)
+
+    assert (staging / steps.DUMP_FILE).stat().st_size == 100_000_000

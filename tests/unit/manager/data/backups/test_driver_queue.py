@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from manager.data.operations.queries import cancel_operation
 from manager.data.status.core.problems import list_problems
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import BackUpVolume, CheckRepository
 from tests.fakes.repositories import HANGING_DUMP
@@ -104,6 +105,9 @@ def test_backups_that_hang_or_wait_are_findings_until_they_end(shop):
         "shop_b": "backing up a dump",
         "shop_c": "waits for other backups on the same node",
     }
+    shop.set_level(CompatibilityLevel.V0_4)
+    assert list_stalled() == {}
+    shop.set_level(CompatibilityLevel.V0_5)
 
     for dump in dumps:
         shop.call(cancel_operation(shop.env, dump.ID))

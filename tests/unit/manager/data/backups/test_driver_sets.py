@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.data.core.snapshot_sets import map_sets
+from manager.services.core.backup_settings import list_backup_settings
 from manager.state.objects.restore import RestorePoint
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.compatibility import CompatibilityLevel
@@ -145,12 +146,33 @@ def test_volume_of_the_image_is_copied_beside_a_dump(shop, labels, is_on_volume)
     assert "may be unusable" not in str(shop.plan(spec))
 
 
-@pytest.mark.parametrize(("stop", "expected"), [("true", ["pg", "wal"]), ("false", ["pg"])])
+@pytest.mark.parametrize(
+    ("stop", "expected"), [("true", [["pg", "wal"]]), ("false", [["pg"], ["wal"]])]
+)
 def test_older_level_has_sets_only_for_a_stop(shop, stop, expected):
     deploy(shop, stop=stop)
     shop.set_level(CompatibilityLevel.V0_4)
 
-    assert shop.back_up("pg").volumes == expected
+    assert [status.Volumes for status in shop.start_backups("pg", "wal")] == expected
+
+
+def test_older_level_backs_up_only_the_named_volume(shop):
+    deploy(shop, stop="true")
+    shop.set_level(CompatibilityLevel.V0_4)
+
+    assert shop.back_up("pg").volumes == ["pg"]
+
+
+@pytest.mark.parametrize("is_on_volume", [False, True])
+def test_older_level_schedules_no_volume_of_the_image_beside_a_dump(shop, is_on_volume):
+    labels = DUMP | {"schedule": "@daily"}
+    mount, own = (volume("pg", **labels), {}) if is_on_volume else (PG, backup(**labels))
+    shop.deploy(stack(app("db", mount, image=IMAGE_WITH_VOLUME, labels=own)))
+    assert len(list_backup_settings(shop.view)) == 2
+
+    shop.set_level(CompatibilityLevel.V0_4)
+
+    assert [volume.name for volume in list_backup_settings(shop.view)] == ["pg"]
 
 
 def test_interrupted_set_with_hooks_is_repeated_as_a_whole(shop):

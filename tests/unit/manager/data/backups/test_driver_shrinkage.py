@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 
 from manager.data.backups.start import back_up_volumes
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.backups import BackupRequest
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.unit.manager.data.backups.world import S3
@@ -73,3 +74,12 @@ def test_advice_names_the_former_repository_of_the_full_backup(shop):
     shop.label_swarm(repository="second")
 
     assert "--repository backups --replace" in back_up(shop, 16).notes[0]
+
+
+def test_older_level_keeps_the_full_backup_without_a_finding(shop):
+    shop.set_level(CompatibilityLevel.V0_4)
+
+    last = back_up(shop, 19 * MB, 20 * MB, 16, 17, 18)
+
+    assert "has shrunk from 20MB to 18B" in last.notes[0]
+    assert (shop.problems, prune(shop)) == ([], [19 * MB, 20 * MB, 17, 18])

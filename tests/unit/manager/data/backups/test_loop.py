@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from manager.data.operations.core.machine import request_cancellation
 from manager.data.repositories.core.records import forget_writer_id
 from manager.services.remove import remove_service
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import BackUpVolume, CheckRepository, ForgetSnapshots
@@ -120,7 +121,7 @@ def test_repository_is_pruned_a_day_after_a_backup(shop):
     assert [step.Prune for step in shop.restic.list_steps(ForgetSnapshots)] == [True]
 
 
-def test_node_of_an_older_release_deletes_no_snapshot(shop):
+def prune_on_older_nodes(shop):
     shop.deploy(stack(app("db", volume("pg", keep="1"))))
     shop.back_up("pg")
     shop.back_up("pg")
@@ -131,8 +132,20 @@ def test_node_of_an_older_release_deletes_no_snapshot(shop):
 
     shop.check(Prune=True)
 
+
+def test_node_of_an_older_release_deletes_no_snapshot(shop):
+    prune_on_older_nodes(shop)
+
     assert len(shop.restic.snapshots) == 2
     assert any("before 0.5.0, which may delete" in o.message for o in shop.view.volume_operations)
+
+
+def test_node_of_an_older_release_prunes_at_its_own_level(shop):
+    shop.set_level(CompatibilityLevel.V0_4)
+
+    prune_on_older_nodes(shop)
+
+    assert len(shop.restic.snapshots) == 1
 
 
 def test_snapshots_of_a_removed_service_do_not_expire_by_the_default(shop):

@@ -224,3 +224,11 @@ def test_single_crash_before_the_stop_does_not_prevent_the_rollback(world, home)
     world.finish(plan)
 
     assert world.read(home) == OLD | FAILED
+
+
+def test_older_level_prunes_the_old_data_of_a_service_that_is_not_healthy(world, home):
+    world.set_level(CompatibilityLevel.V0_4)
+
+    assert world.restore("shop_pg", Replace=True).phase is Phase.FAILED
+
+    assert judge_copies(world, home) == {CopyOutcome.REMOVABLE}

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from manager.data.operations.queries import inspect_operation
-from manager.data.restores.core.load_script import describe_lost_writes
+from manager.data.restores.core.load_script import IMAGE_WRITES, describe_lost_writes
 from manager.state.queries.targets import is_target
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.runs import LEASE_S
@@ -127,3 +128,25 @@ def test_restore_warns_of_a_write_to_a_volume_that_the_load_does_not_replace(wor
     end(world, task, TaskState.COMPLETE)
 
     assert world.finish(plan).notes == [f"warning: {describe_lost_writes('/logs')}"]
+
+
+@pytest.mark.parametrize("level", [CompatibilityLevel.V0_4, CompatibilityLevel.V0_5])
+def test_only_the_newer_level_fails_a_load_that_writes_below_its_volume(world, level) -> None:
+    run_database(world)
+    world.set_level(level)
+
+    _, task = start_load(world, Replace=True)
+
+    script = task.spec.ContainerSpec.Command[2]
+    assert (f'fail "{IMAGE_WRITES}"' in script) == (level is CompatibilityLevel.V0_5)
+
+
+def test_older_level_warns_of_writes_to_a_volume_of_the_image(world) -> None:
+    run_database(world)
+    world.set_level(CompatibilityLevel.V0_4)
+    plan, task = start_load(world, Replace=True)
+    world.nodes.log = f"loading\n{IMAGE_WRITES} /data/logs".encode()
+
+    end(world, task, TaskState.COMPLETE)
+
+    assert f"warning: {IMAGE_WRITES} /data/logs" in world.finish(plan).notes

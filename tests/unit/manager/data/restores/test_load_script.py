@@ -20,9 +20,15 @@ def load(request, tmp_path):
     dump.write_text("rows")
     os.utime(dump, (2, 2))
 
-    def run(command, *arguments, **variables):
+    def run(command, *arguments, permits_writes_below=False, **variables):
         others = [f"{data}/below", str(tmp_path)]
-        script = build_load_script(command, str(dump), {str(data): str(data)}, others)
+        script = build_load_script(
+            command,
+            str(dump),
+            {str(data): str(data)},
+            others,
+            permits_writes_below=permits_writes_below,
+        )
         return subprocess.run(
             [f"/bin/{request.param}", "-c", script, "load", *arguments],
             cwd=data, env=os.environ | variables, capture_output=True, text=True, check=False,
@@ -64,3 +70,11 @@ def test_write_outside_the_volume_is_named(load, tmp_path) -> None:
 
 def test_command_gets_its_arguments_and_variables_unchanged(load) -> None:
     assert load('printf "%s|" "$@" "$file"', "-c", "a b", file="f").stdout == "-c|a b|f|"
+
+
+def test_permitted_write_below_the_volume_is_named_but_is_not_enough(load) -> None:
+    result = load("tee rows >below/log", permits_writes_below=True)
+
+    assert result.returncode == 0
+    assert "/below, but these files are discarded" in result.stderr
+    assert load("cat >../rows", permits_writes_below=True).returncode == 1

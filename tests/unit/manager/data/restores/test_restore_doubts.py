@@ -8,6 +8,7 @@ from manager.data.status.core.metrics import build_backup_gauges
 from manager.data.status.core.problems import list_problems
 from manager.orchestrator.claims.operations import release_claim
 from manager.state.objects.backup import GoodBackup
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.process.times import from_api_time
 from tests.unit.manager.data.restores.test_recover import keep_copy
@@ -134,3 +135,14 @@ def test_released_volume_has_a_backup_again_after_a_restore_or_a_backup(world, n
     world.recover(new_home)
 
     assert world.read(world.homes["shop_pg"]) == {"shop_pg": text}
+
+
+def test_older_level_recovers_the_backup_of_released_data_with_a_warning(world, new_home):
+    world.set_level(CompatibilityLevel.V0_4)
+    world.lose(new_home)
+
+    (plan,) = world.recover(new_home).Groups
+    world.finish(plan)
+
+    assert "deleted or released since its last backup" in plan.Warnings[0]
+    assert world.read(world.homes["shop_pg"])["shop_pg"] == "given up"

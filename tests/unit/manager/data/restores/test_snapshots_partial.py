@@ -4,6 +4,7 @@ import pytest
 
 from manager.data.backups.core.records import record_success
 from manager.state.objects.backup import GoodBackup
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.process.times import from_api_time
 from tests.unit.manager.data.restores.test_snapshots import choose
@@ -91,3 +92,27 @@ def test_snapshot_from_a_wrong_clock_does_not_displace_a_later_backup(world):
     assert choose(world) == (later.ID, [f"{subject}, and was skipped"])
     world.lose(home)
     assert [v.Snapshot.ID for v in world.recover(home).Groups[0].Volumes] == [later.ID]
+
+
+def test_older_level_restores_and_recovers_from_a_partial_listing_with_a_warning(world):
+    home = world.run(app("db", volume("shop_pg")))
+    monday = world.back_up("shop_pg")
+    world.set_level(CompatibilityLevel.V0_4)
+    world.nodes.listing_problem = "incomplete"
+    problems = ["the repository backups: incomplete"]
+
+    restore = world.start_restore("shop_pg", Replace=True, DryRun=True)
+    world.lose(home)
+    recovery = world.recover(home)
+
+    assert [plan.Volumes[0].Snapshot.ID for plan in (restore, *recovery.Groups)] == [monday.ID] * 2
+    assert restore.Warnings == recovery.Warnings == problems
+
+
+def test_older_level_trusts_the_listing_of_an_old_node(world):
+    monday = world.back_up("shop_pg")
+    world.set_level(CompatibilityLevel.V0_4)
+
+    downgrade(world, world.agents)
+
+    assert choose(world) == (monday.ID, [])

@@ -3,12 +3,16 @@
 import pytest
 from msgspec.structs import replace
 
+from manager.orchestrator.claims.core.consumers import get_task_consumer
 from manager.orchestrator.claims.core.findings import check_writers
+from manager.orchestrator.claims.core.writers import build_guard_labels
 from manager.services.create import create_service
 from manager.services.remove import remove_service
+from manager.state.objects.task import OneOff
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.table.databases import DATABASE
+from skep.api.types.claims import SINGLE_LABEL
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSpec
 from tests.stateful.invariants import live_tasks
@@ -209,3 +213,18 @@ def test_second_writer_that_older_defaults_permit_is_a_warning(shop):
     shop.wait(5)
 
     assert {finding.Level for finding in check_writers(shop.view)} == {"warning"}
+    shop.set_level(CompatibilityLevel.V0_4)
+    assert [*check_writers(shop.view)] == []
+
+
+@pytest.mark.parametrize(
+    ("level", "guards"),
+    [(CompatibilityLevel.V0_4, {}), (CompatibilityLevel.V0_5, {SINGLE_LABEL: "pg"})],
+)
+def test_only_the_newer_level_keeps_a_one_off_server_from_its_database(shop, level, guards):
+    shop.set_level(level)
+    shop.deploy(stack(app("db", DATA, image=MYSQL)), Defaults=StackDefaults.V0_4)
+    (task,) = live_tasks(shop.view, shop.get("db"))
+    slot = get_task_consumer(shop.view, task)
+
+    assert build_guard_labels(shop.view, replace(task, one_off=OneOff()), slot) == guards

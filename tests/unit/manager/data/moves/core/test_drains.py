@@ -4,6 +4,7 @@ import pytest
 
 from manager.data.moves.start import move_volumes
 from manager.data.operations.queries import cancel_operation
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument
 from skep.api.types.nodes import DrainRequest, NodeAvailability
 from skep.api.types.volume_operations import MoveRequest
@@ -86,3 +87,15 @@ def test_node_without_data_is_drained_at_once(shop):
 def test_invalid_drain_is_refused(shop, request_):
     with pytest.raises(InvalidArgument, match="drain"):
         shop.call(move_volumes(shop.env, request_))
+
+
+def test_older_level_leaves_the_drain_to_the_client(shop):
+    shop.set_level(CompatibilityLevel.V0_4)
+    before = list_drained(shop)
+
+    for move_id in drain_with_two_moves(shop):
+        shop.id = move_id
+        assert shop.operation.drains == {}
+        shop.wait_for(Phase.COMPLETED)
+
+    assert list_drained(shop) == before
