@@ -99,6 +99,14 @@ install_cosign() {
     conda_install "$PWD/env" cosign=3.0.4
 }
 
+install_actionlint() {
+    conda_install "$PWD/env" actionlint=1.7.12 shellcheck
+}
+
+install_helm() {
+    conda_install "$PWD/env" kubernetes-helm=4.2.0
+}
+
 install_notation() { # neither Debian nor conda-forge has it
     need_go
     local module=github.com/notaryproject/notation@v1.3.2 target=$PWD/env/bin/notation

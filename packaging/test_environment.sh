@@ -25,7 +25,7 @@ else
 fi
 
 needs_micromamba=()
-for part in traefik vault postgresql redis gunicorn rclone restic cosign notation csi plugins oidc; do
+for part in traefik vault postgresql redis gunicorn rclone restic cosign actionlint helm notation csi plugins oidc; do
     status=0
     packaging/client_programs.sh "$part" || status=$?
     case $status in

@@ -14,7 +14,8 @@ on:
 env:
   CLUSTER: skep.example.com
   CA_FINGERPRINT: YOUR_FINGERPRINT # from `skep cluster tls`; it is no secret
-  SKEP_WHEEL: YOUR_WHEEL_URL
+  SKEP_WHEEL: https://example.com/skep/0.6.0/skep_client-0.6.0-py3-none-any.whl
+  SKEP_SHA256: YOUR_HASH # of that wheel, from the release's SHA256SUMS
   NUMBER: ${{ github.event.pull_request.number }}
 
 permissions: {}
@@ -36,7 +37,8 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - id: deploy
         run: skep deploy --env "pr-$NUMBER" --ttl 3d --prune --replace --markdown "$RUNNER_TEMP/comment.md"
@@ -58,7 +60,8 @@ jobs:
     steps:
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: skep stack rm "shop-pr-$NUMBER"
 
@@ -75,7 +78,8 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: skep deploy --env staging --prune --queue --markdown "$GITHUB_STEP_SUMMARY"
 
@@ -91,7 +95,8 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
         with: {python-version: "3.13"}
-      - run: pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: >-
           skep deploy --env production --from staging --prune --queue --until-paused

@@ -4,7 +4,8 @@
 variables:
   CLUSTER: skep.example.com
   CA_FINGERPRINT: YOUR_FINGERPRINT # from `skep cluster tls`; it is no secret
-  SKEP_WHEEL: YOUR_WHEEL_URL
+  SKEP_WHEEL: https://example.com/skep/0.6.0/skep_client-0.6.0-py3-none-any.whl
+  SKEP_SHA256: YOUR_HASH # of that wheel, from the release's SHA256SUMS
 
 .skep: &skep
   stage: deploy
@@ -13,7 +14,8 @@ variables:
   id_tokens:
     SKEP_ID_TOKEN: {aud: "https://skep.example.com"}
   before_script:
-    - pip install --no-deps "$SKEP_WHEEL" h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+    - pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
+    - pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
     - skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider gitlab --use
 
 preview:

@@ -16,7 +16,7 @@ from release.packages import build_package, build_site
 from release.programs import ReleaseError
 from release.settings import Settings, parse_settings
 from release.signing import open_keys, write_checksums
-from release.source import clone_commit, record_origin
+from release.source import clone_commit, pack_source, record_origin
 from release.wheels import build_client_wheel, build_node_wheel
 
 _CHECKOUT = Path(__file__).resolve().parents[2]
@@ -34,6 +34,7 @@ def make_release(settings: Settings, work: Path) -> Path:
         record_origin(source, settings.address, keys.ssh_public_key)
         (files / "NOTES.md").write_text(notes, encoding="utf-8")
         pack_chart(source, files)
+        pack_source(source, files)
 
         _report("the wheels")
         build_node_wheel(source.path, files)

@@ -36,6 +36,14 @@ def clone_commit(checkout: Path, target: Path, tag: str) -> Source:
     return Source(target, version, commit)
 
 
+def pack_source(source: Source, folder: Path) -> None:
+    """Write the commit's files as an archive, for the examples and `make cluster`."""
+    name = f"skep-{source.version}"
+    revision = f"--add-virtual-file={name}/skep/process/revision:{source.commit[:7]}"
+    flags = (f"--prefix={name}/", revision, "--output", folder / f"{name}-source.tar.gz")
+    run("git", "archive", *flags, source.commit, cwd=source.path)
+
+
 def record_origin(source: Source, address: str, public_key: str) -> None:
     """Write the file that tells each client where releases are, and which key signs them."""
     (source.path / _ORIGIN_FILE).write_text(json.dumps({"address": address, "key": public_key}))

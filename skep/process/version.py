@@ -32,7 +32,7 @@ def revision(git_dir: Path = _GIT_DIR) -> str:
 
 
 def describe_checkout(root: Path) -> str:
-    """Return the revision to record in a wheel that is built from `root`, "" if it is no clone."""
+    """Return the revision to record in a wheel that is built from `root`, "" if it is unknown."""
     import hashlib  # noqa: PLC0415 - only a build needs it
     import subprocess  # noqa: PLC0415 - as above
 
@@ -42,7 +42,7 @@ def describe_checkout(root: Path) -> str:
 
     commit = read_head(find_git_dir(root / ".git"))[:7]
     if not commit:
-        return ""
+        return _read_or_empty(root / "skep/process/revision")  # a release's source archive has it
     try:
         changes = run_git("diff", "--binary", "--no-ext-diff", "HEAD")
         for name in run_git("ls-files", "-z", "--others", "--exclude-standard").split(b"\0")[:-1]:

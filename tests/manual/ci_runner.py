@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import importlib
-import importlib.metadata
 import shlex
-import sys
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,8 +12,7 @@ from tests.manual import shell
 from tests.manual.comment_api import CommentApi
 from tests.manual.workflows import Event, Job, list_jobs
 from tests.oidc.servers import JobIssuer, format_exports
-
-_INSTALL = 'pip install --no-deps "$SKEP_WHEEL" '
+from tests.support.client_wheel import build_wheel, create_empty_environment, hash_file
 
 
 @dataclass
@@ -34,15 +30,15 @@ class CiRunner:
         """Run an event's job, and return its log. `last_command` replaces the workflow's own."""
         [job] = list_jobs(self.site, event)
         folder = Path(tempfile.mkdtemp(prefix=job.name, dir=self.work_dir))
-        install, *commands = job.commands
-        _install_client(folder / "bin", install.removeprefix(_INSTALL).split())
+        create_empty_environment(folder / "python")
+        commands = [*job.commands]
         commands[-1] = last_command or commands[-1]
         depth = f"--depth={job.depth}" if job.depth else ""
         clone = f"git clone -q {depth} -b {event.ref} file://{self.origin}"
         lines = [
             "rm /run/skep.sock; unset DOCKER_HOST DOCKER_CONFIG GITHUB_ACTIONS GITLAB_CI",
             format_exports(self._build_variables(job, folder)),
-            'cd; PATH="$HOME/bin:$PATH"; env >variables',
+            'cd; PATH="$HOME/python/bin:$PATH"; env >variables',
             f"{'mkdir' if job.depth is None else clone} checkout; cd checkout",
             f"code=0; bash -ec {shlex.quote('; '.join(commands))} || code=$?",
             *([] if last_command else job.final_commands),
@@ -65,22 +61,8 @@ class CiRunner:
             **variables,
             **self.api.variables,
             "HOME": str(folder),
+            "SKEP_WHEEL": build_wheel().as_uri(),
+            "SKEP_SHA256": hash_file(build_wheel()),
             "CLUSTER": self.host.address,
             "CA_FINGERPRINT": self.host.get("/cluster/tls")["Fingerprint"],
         }
-
-
-def _install_client(folder: Path, libraries: list[str]) -> None:
-    """Create a `skep` command that finds only these libraries, as after the job's `pip install`."""
-    packages = folder / "packages"
-    packages.mkdir(parents=True)
-    versions = dict(library.split("==") for library in libraries)
-    assert versions == {name: importlib.metadata.version(name) for name in versions}
-    for name in ("skep", "protos", *versions):
-        module = importlib.import_module({"pyyaml": "yaml"}.get(name, name))
-        (packages / module.__name__).symlink_to(module.__path__[0])
-    (folder / "skep").write_text(
-        f"#!{sys.executable} -IS\nimport sys\nsys.path.append({str(packages)!r})\n"
-        "from skep.client.main import main\nsys.exit(main())\n"
-    )
-    (folder / "skep").chmod(0o755)

@@ -24,6 +24,8 @@ REPOSITORY = Path(__file__).parents[2]
 PORT = 8719
 ADDRESS = f"http://127.0.0.1:{PORT}"
 """The default address in a test release. `serve(release.dist, PORT)` makes it answer."""
+DOCUMENTED_ADDRESS = "https://example.com/skep"
+"""The placeholder in the manual and in the examples."""
 
 _CACHE = REPOSITORY / "build/test-releases"
 _KEPT_RELEASES = 4

@@ -1,0 +1,1 @@
+"""`make release`, and what it builds."""
