@@ -245,8 +245,9 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
         wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
         before = container_ids(hosts)
         check = first.skep("upgrade", "--check")
-        assert "level is 0.3.0. These changes wait for `skep compatibility set 0.6.0`" in check
-        assert "corrections since 0.3.0" in check
+        assert f"is 0.3.0. These changes wait for `skep compatibility set {NEWEST_LEVEL}`" in check
+        changes = [line for line in check.splitlines() if line.startswith("- ")]
+        assert {change.rpartition(". Affected: ")[2] for change in changes} == {"web."}
         assert "a new stack gets the defaults 0.3.0" in check
         file = tmp_path / "new.yml"
         file.write_text("services: {app: {image: busybox}}")
