@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from skep.api.behavior_changes.stored import Predicate, no_object
+from skep.api.behavior_changes.stored import Predicate
 from skep.api.compatibility import CompatibilityLevel
 
 
@@ -23,7 +23,7 @@ class BehaviorChange(Struct, frozen=True):
     subject: str
     before: str
     after: str
-    affects: Predicate = no_object
+    affects: Predicate
     is_gated: bool = True
     needs_swarm: bool = True
     level: CompatibilityLevel = CompatibilityLevel.V0_3

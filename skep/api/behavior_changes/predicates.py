@@ -36,11 +36,11 @@ from skep.api.labels.table.vault import VAULT_TEMPLATE
 from skep.api.mount_targets import clean_target
 from skep.api.raft_timing import clamp_ticks
 from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.tasks import ContainerSpec
 
 _CLUSTER: Final = "the cluster"
 
