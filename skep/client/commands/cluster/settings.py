@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from skep.api.behavior_changes.report import describe_change
+from skep.api.behavior_changes.report import AFFECTED, describe_change
 from skep.api.behavior_changes.table import CHANGES
 from skep.api.compatibility import NEWEST_LEVEL, Compatibility, CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
@@ -122,14 +122,18 @@ def _show_level(args: argparse.Namespace) -> None:
 
 def _describe_level(api: ApiClient, level: CompatibilityLevel) -> Iterator[str]:
     yield f"The compatibility level is {level}."
-    if disabled_changes := [change for change in CHANGES if change.is_disabled_at(level)]:
-        stored = fetch_stored_objects(api)
-        yield f"After `skep compatibility set {NEWEST_LEVEL}`:"
-        yield from (describe_change(change, stored) for change in disabled_changes)
-        if any(change.per_stack for change in disabled_changes):
-            yield "Existing stacks keep their defaults until a deploy with `--defaults`."
-        if stored is None:
-            yield "In a swarm, a manager also names the affected services to an administrator."
+    disabled = [change for change in CHANGES if change.is_disabled_at(level)]
+    if not disabled:
+        return
+    stored = fetch_stored_objects(api)
+    items = [describe_change(change, stored) for change in disabled if not change.per_stack]
+    yield f"After `skep compatibility set {NEWEST_LEVEL}`:"
+    yield from sorted(items, key=lambda item: AFFECTED not in item)
+    if defaults := [change for change in disabled if change.per_stack]:
+        yield "Then in new stacks, but in an existing one only after a deploy with `--defaults`:"
+        yield from (describe_change(change, None) for change in defaults)
+    if stored is None:
+        yield "In a swarm, a manager also names the affected services to an administrator."
 
 
 def _add_set_level_arguments(parser: argparse.ArgumentParser) -> None:

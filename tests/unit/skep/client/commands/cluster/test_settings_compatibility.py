@@ -10,6 +10,7 @@ import pytest
 from agent.startup import origin
 from engine.settings import Settings
 from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
+from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.client import local_node
 from skep.client.commands.rollouts import watch as rollout_watch
 from tests.unit.skep.client.commands.rollouts.test_watch import NO_ROLLOUT, rollout
@@ -107,7 +108,11 @@ def test_level_names_the_services_that_a_higher_one_affects(capsys) -> None:
     responses = [(200, [canary]), (200, []), (200, {})]
 
     assert run_scripted(responses, "compatibility", "show", level=OLD) == 0
-    assert f"{ROLLOUT_STATES.after}. Affected: web.\n" in capsys.readouterr().out
+    of_level, _, of_defaults = capsys.readouterr().out.partition("Then in new stacks")
+    assert f"{ROLLOUT_STATES.after}. Affected: web.\n" in of_level
+    is_affected = ["Affected: " in line for line in of_level.splitlines()[2:]]
+    assert is_affected == sorted(is_affected, reverse=True)
+    assert (SAFE_UPDATES.after in of_level, SAFE_UPDATES.after in of_defaults) == (False, True)
 
 
 def test_level_is_shown_to_a_user_who_may_not_list_the_services(capsys) -> None:
