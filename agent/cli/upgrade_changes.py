@@ -18,6 +18,8 @@ from skep.api.behavior_changes.v0_5 import DEFAULTS_OF_NEW_STACKS
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.stacks import StackDefaults
 
+_BY_SPECS = "and may affect the named objects, judging by their specs"
+
 
 class CompatibilityInfo(Struct, frozen=True, kw_only=True):
     """The compatibility level of a node, and the objects that behaviour changes may affect.
@@ -58,11 +60,13 @@ def _iter_lines(info: CompatibilityInfo) -> Iterator[str]:
     if info.stored is not None:
         yield from _iter_section(
             f"The compatibility level is {info.level}. These changes wait for "
-            f"`skep compatibility set {info.target}`:",
+            f"`skep compatibility set {info.target}`, {_BY_SPECS}:",
             deferred,
             info.stored,
         )
-        yield from _iter_section("These changes apply with the upgrade:", applied, info.stored)
+        yield from _iter_section(
+            f"These changes apply with the upgrade, {_BY_SPECS}:", applied, info.stored
+        )
     elif info.is_in_swarm:
         yield "Run this on a manager with a quorum to see the affected services."
     if any(change.per_stack for change in deferred) and DEFAULTS_OF_NEW_STACKS in known:

@@ -40,8 +40,8 @@ class LibraryMonitor:
         if not (names := await asyncio.to_thread(self._list_outdated_programs)):
             return []
         message = (
-            f"an update of the system is not yet in effect for {', '.join(names)}: drain the node "
-            "and reboot it, as docs/guides/update-the-system.md describes"
+            "these programs still use files that an update of the system has replaced: "
+            f"{', '.join(names)}; drain the node, and reboot it"
         )
         return [NodeProblem(reason="outdated-libraries", message=message, is_error=False)]
 

@@ -21,7 +21,7 @@ _TIMEOUT_S: Final = 60.0
 _MAX_REDIRECTS: Final = 10
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _MISSING: Final = (404, 410)
-_RELEASE_HINT: Final = "A release's address ends with /VERSION/SHA256SUMS"
+_RELEASE_HINT: Final = "a release's address ends with /VERSION/SHA256SUMS"
 
 
 class MissingFile(Unavailable):
@@ -39,7 +39,9 @@ def download_package(address: str, folder: Path) -> Package:
     except (InvalidArgument, Unavailable) as error:
         if url.path.endswith(".deb"):
             raise
-        raise type(error)(f"{error.message}. {_RELEASE_HINT}") from error
+        raise type(error)(
+            f"{_RELEASE_HINT}, and this one gives no package: {error.message}"
+        ) from error
 
 
 def _download_package(url: SplitResult, sha256: str, folder: Path) -> Package:

@@ -97,7 +97,7 @@ class PackageFinder:
         """Return a sentence that says why `find_newest_version` chooses its version."""
         version = self.find_newest_version()
         if self._sources:
-            return f"Skep {version} is the newest version in --package."
+            return f"Looking for Skep {version}, the newest version that --package names."
         if clone := find_clone():
             return f"Skep {version} is the version of the clone {clone.path}."
         return f"Skep {version} is this command's version. For a later one, renew `skep` first."

@@ -42,11 +42,11 @@ async def test_warning_lasts_from_the_update_until_the_last_old_process_ends(roo
     os.utime(root / "var/lib/dpkg/status", ns=(1, 1))
     (problem,) = await monitor.check()
     assert (problem.reason, problem.is_error) == ("outdated-libraries", False)
-    assert "for conmon, haproxy:" in problem.message
+    assert ": conmon, haproxy;" in problem.message
 
     shutil.rmtree(root / "proc/11")
     add_process(root, 12, "haproxy", LIBC)  # it has executed itself again
-    assert "for conmon:" in (await monitor.check())[0].message
+    assert ": conmon;" in (await monitor.check())[0].message
 
     shutil.rmtree(root / "proc/10")
     assert await monitor.check() == []

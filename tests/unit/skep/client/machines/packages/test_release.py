@@ -268,7 +268,7 @@ def test_redirect_to_a_local_file_is_refused(site):
 
 
 def test_address_of_the_site_gets_a_hint(site):
-    with pytest.raises(InvalidArgument, match=r"ends with /VERSION/SHA256SUMS$"):
+    with pytest.raises(InvalidArgument, match=r"^a release.* /VERSION/SHA256SUMS, and"):
         find([site.address])
 
 
