@@ -1,8 +1,12 @@
 """Real nodes run a group's switchover command before they stop its primary."""
 
+import time
+
 import pytest
 
 from agent.startup.systemd import STOP_MARKER
+from manager.orchestrator.groups.core.rule import SETTLE_NS
+from skep.process.times import from_api_time
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.replication import create_group, read_roles
 from tests.integration.cluster.services import load_busybox, running_tasks
@@ -19,6 +23,16 @@ def wait_for_roles(manager, *roles):
     wait_until(lambda: read_roles(manager, "db") == expected, f"the roles {expected}", 90)
 
 
+def wait_until_group_has_settled(manager):
+    """Wait until no report is recent, since the last member to report would be replaced first."""
+
+    def has_settled():
+        objects = *running_tasks(manager, "db"), *manager.get("/nodes")
+        return time.time_ns() > max(from_api_time(x["UpdatedAt"]) for x in objects) + SETTLE_NS
+
+    wait_until(has_settled, "the group to settle", 60)
+
+
 def test_update_drain_and_shutdown_each_move_the_role():
     """These members hold no election, so only the command can move the role."""
     with hosts_on_a_lan(3) as hosts:
@@ -27,6 +41,7 @@ def test_update_drain_and_shutdown_each_move_the_role():
         create_network(hosts[0], "net")
         tasks = create_group(hosts[0], "db", "--network=net", "--update-monitor=1s")
         first, second, third = (host_of(hosts, tasks[slot]) for slot in (1, 2, 3))
+        wait_until_group_has_settled(third)
 
         third.docker("service", "update", "--force", "--quiet", "db", timeout_s=240)
         wait_for_roles(third, "synced", "primary", "synced")
