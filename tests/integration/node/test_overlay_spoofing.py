@@ -244,10 +244,12 @@ def test_filter_entries_are_removed_with_their_container(nodes: list[OverlayNode
         "duplicate address detection",
     )
     during = node1.run_in_overlay("nft", "list", "table", "bridge", "skep-sources").count("02:42:")
+    # The kernel removes a stopped container's link late, and its last frames are rightly dropped.
+    dropped_while_running = _count_dropped(node1)
     node1.stop("guest")
 
     assert before + 3 == during
-    assert dropped == _count_dropped(node1), "duplicate address detection was dropped"
+    assert dropped == dropped_while_running, "duplicate address detection was dropped"
     assert before == node1.run_in_overlay("nft", "list", "table", "bridge", "skep-sources").count(
         "02:42:"
     )
