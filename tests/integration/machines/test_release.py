@@ -59,7 +59,9 @@ def test_changed_copy_of_the_release_installs_nothing(fleet, release):
     assert "has the checksum" in fleet.run(init, exit_code=1)
     fleet.run("cd copy; sha256sum skep* >SHA256SUMS")
     assert "is not signed with the key" in fleet.run(init, exit_code=1)
-    assert list(fleet.servers[0].root.glob("var/*/skep*")) == []
+    # The links var/lock and var/run lead out of the machine's root, to the host's /run.
+    files = fleet.servers[0].root.glob("var/*/skep*")
+    assert [file for file in files if not file.parent.is_symlink()] == []
 
 
 def test_manual_plans_with_the_address_of_a_release(fleet, release):
