@@ -272,14 +272,20 @@ def is_permitted(
     """Return whether `writer` may start while `rival` holds an overlapping access."""
     is_judged = not ignores_guesses or bool(writer.is_declared_server or rival.is_declared_server)
     is_same = is_judged and is_same_program(writer, rival)
-    is_copy = is_same or writer.command == rival.command
+    if writer.kind is rival.kind is WriterKind.TASK:
+        return _may_tasks_share(writer, access, rival, held, is_same=is_same)
+    has_same_command = writer.command == rival.command
+    is_copy = is_same or (is_judged and has_same_command)
     if rival.kind is not WriterKind.TASK:
-        return not _excludes_outsider(access, held, is_same=is_same, is_copy=is_copy and is_judged)
-    if writer.kind is not WriterKind.TASK:
-        is_server = writer.kind is WriterKind.LONG_LIVED or is_copy
-        return not is_server or not _excludes_outsider(
-            held, access, is_same=is_same, is_copy=is_copy and is_judged
-        )
+        return not _excludes_outsider(access, held, is_same=is_same, is_copy=is_copy)
+    is_tool = writer.kind is WriterKind.SHORT_LIVED and not (is_same or has_same_command)
+    return is_tool or not _excludes_outsider(held, access, is_same=is_same, is_copy=is_copy)
+
+
+def _may_tasks_share(
+    writer: Writer, access: WriteAccess, rival: Writer, held: WriteAccess, *, is_same: bool
+) -> bool:
+    """Judge two tasks. is_same:  they run the same program."""
     if writer.service == rival.service:
         # A task without the guard may date from a time when the service had several replicas.
         is_server = access.is_database and not held.is_shared and is_same

@@ -7,9 +7,17 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import Final
 
+from skep.api.behavior_changes.specs import (
+    get_container,
+    get_stack,
+    is_job,
+    list_networks,
+    starts_first,
+)
 from skep.api.behavior_changes.stored import StoredObjects
 from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.labels.diagnosis import diagnose_label, list_ineffective_keys
+from skep.api.labels.guards import list_ports
 from skep.api.labels.registry import find_label
 from skep.api.labels.row import Labels, LabelScope
 from skep.api.labels.stop_delay import get_stop_delay_ns
@@ -35,19 +43,13 @@ from skep.api.labels.table.services import (
 from skep.api.labels.table.vault import VAULT_TEMPLATE
 from skep.api.mount_targets import clean_target
 from skep.api.raft_timing import clamp_ticks
-from skep.api.types.cluster_networks import PortConfig, PublishMode
-from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.containers import Mount
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 _CLUSTER: Final = "the cluster"
-
-
-def get_container(spec: ServiceSpec) -> ContainerSpec:
-    """Return a service's container spec, which is empty for a plugin's service."""
-    return spec.TaskTemplate.ContainerSpec or ContainerSpec()
 
 
 def has_rollouts(spec: ServiceSpec) -> bool:
@@ -79,14 +81,14 @@ def has_schedule(spec: ServiceSpec) -> bool:
 
 def is_deployed_job(spec: ServiceSpec) -> bool:
     """Return whether a service is a job that its stack's deploy runs."""
-    return _is_job(spec) and NAMESPACE_LABEL in spec.Labels and not has_schedule(spec)
+    return is_job(spec) and NAMESPACE_LABEL in spec.Labels and not has_schedule(spec)
 
 
 def iter_awaited_jobs(stored: StoredObjects) -> Iterator[str]:
     """Name each job whose completion another service of its stack waits for."""
     awaited = set()
     for spec in stored.services:
-        stack = spec.Labels.get(NAMESPACE_LABEL, "")
+        stack = get_stack(spec)
         items = split_dependencies(spec.Labels.get(DEPENDS_ON.name, ""))
         for dependency in filter(None, map(parse_dependency, items)):
             if dependency.condition is Condition.COMPLETE:
@@ -119,10 +121,9 @@ def has_placement_limits(spec: ServiceSpec) -> bool:
     has_limits = (
         (placement and (placement.Constraints or placement.MaxReplicas))
         or (reserved and (reserved.NanoCPUs or reserved.MemoryBytes or reserved.GenericResources))
-        or any(port.PublishMode == PublishMode.HOST for port in _list_ports(spec))
+        or any(port.PublishMode == PublishMode.HOST for port in list_ports(spec))
     )
-    starts_first = spec.UpdateConfig and spec.UpdateConfig.Order == UpdateOrder.START_FIRST
-    return bool(has_limits) and not (starts_first or _is_job(spec))
+    return bool(has_limits) and not (starts_first(spec) or is_job(spec))
 
 
 def has_unpinned_image(spec: ServiceSpec) -> bool:
@@ -206,9 +207,9 @@ def may_start_first_in_drains(spec: ServiceSpec) -> bool:
         return False
     if _has_data(spec):
         return False
-    has_traffic = is_behind_gateway(spec) or bool(_list_ports(spec))
+    has_traffic = is_behind_gateway(spec) or bool(list_ports(spec))
     if spec.UpdateConfig is None:
-        return has_traffic or bool(_list_networks(spec))
+        return has_traffic or bool(list_networks(spec))
     order = spec.UpdateConfig.Order
     is_default = not order and NAMESPACE_LABEL in spec.Labels
     return order == UpdateOrder.START_FIRST or (is_default and has_traffic)
@@ -238,12 +239,12 @@ def iter_stateful_sharers(stored: StoredObjects) -> Iterator[str]:
 def iter_clients_of_data(stored: StoredObjects) -> Iterator[str]:
     """Name each service that shares a network with another service that has data."""
     names_by_network = defaultdict[str, set[str]](set)
-    servers = [spec for spec in stored.services if not _is_job(spec)]
+    servers = [spec for spec in stored.services if not is_job(spec)]
     for spec in servers:
-        for network in _list_networks(spec) if spec.Mode.Replicated and _has_data(spec) else ():
+        for network in list_networks(spec) if spec.Mode.Replicated and _has_data(spec) else ():
             names_by_network[network].add(spec.Name)
     for spec in servers:
-        if any(names_by_network[network] - {spec.Name} for network in _list_networks(spec)):
+        if any(names_by_network[network] - {spec.Name} for network in list_networks(spec)):
             yield spec.Name
 
 
@@ -308,17 +309,5 @@ def _is_data(mount: Mount) -> bool:
     return bool(mount.VolumeOptions and mount.VolumeOptions.DriverConfig)
 
 
-def _is_job(spec: ServiceSpec) -> bool:
-    return spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
-
-
 def _list_mounts(spec: ServiceSpec, kind: str) -> list[Mount]:
     return [m for m in get_container(spec).Mounts if (m.Type.lower() or "bind") == kind]
-
-
-def _list_networks(spec: ServiceSpec) -> list[str]:
-    return [network.Target for network in spec.TaskTemplate.Networks or spec.Networks]
-
-
-def _list_ports(spec: ServiceSpec) -> list[PortConfig]:
-    return [*spec.EndpointSpec.Ports] if spec.EndpointSpec else []

@@ -6,7 +6,8 @@ from functools import partial
 from typing import Final
 
 from skep.api.behavior_changes.change import BehaviorChange
-from skep.api.behavior_changes.data_predicates import (
+from skep.api.behavior_changes.stored import no_object, services
+from skep.api.behavior_changes.v0_5_data_predicates import (
     backed_up_services,
     copies_live_files,
     has_automatic_backups,
@@ -21,7 +22,6 @@ from skep.api.behavior_changes.data_predicates import (
     may_load_differently,
     may_skip_image_volumes,
 )
-from skep.api.behavior_changes.stored import no_object, services
 from skep.api.compatibility import CompatibilityLevel
 
 _gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_5)

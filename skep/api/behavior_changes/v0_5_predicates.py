@@ -4,9 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from skep.api.behavior_changes.predicates import get_container, has_schedule
+from skep.api.behavior_changes.predicates import has_schedule
+from skep.api.behavior_changes.specs import (
+    get_container,
+    get_stack,
+    is_job,
+    list_networks,
+    starts_first,
+)
 from skep.api.behavior_changes.stored import StoredObjects
 from skep.api.databases import is_database_server
+from skep.api.labels.guards import list_ports
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http_options import HTTP_STRIP_PREFIX
 from skep.api.labels.table.privileges import HOST_DEVICES
@@ -20,7 +28,7 @@ from skep.api.labels.table.services import (
     OverlapPolicy,
 )
 from skep.api.readiness import list_client_ports, list_routed_ports
-from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.writers import iter_writable_mounts
@@ -28,10 +36,10 @@ from skep.api.writers import iter_writable_mounts
 
 def has_checked_ports(spec: ServiceSpec) -> bool:
     """Return whether an update compares the ports of a service's old and new tasks."""
-    if _is_job(spec) or READINESS.is_set(spec.Labels):  # the label applies at every level
+    if is_job(spec) or READINESS.is_set(spec.Labels):  # the label applies at every level
         return False
-    is_checked = _get_stack(spec) or _starts_first(spec) or list_routed_ports(spec.Labels)
-    return bool(is_checked and list_client_ports(spec.Labels, _list_ports(spec)))
+    is_checked = get_stack(spec) or starts_first(spec) or list_routed_ports(spec.Labels)
+    return bool(is_checked and list_client_ports(spec.Labels, list_ports(spec)))
 
 
 def may_get_stand_ins(spec: ServiceSpec) -> bool:
@@ -42,9 +50,9 @@ def may_get_stand_ins(spec: ServiceSpec) -> bool:
         return False
     if (order := DRAIN_ORDER.find(spec.Labels)) is not None:
         return order is UpdateOrder.START_FIRST
-    has_clients = bool(_list_ports(spec) or list_routed_ports(spec.Labels))
+    has_clients = bool(list_ports(spec) or list_routed_ports(spec.Labels))
     is_replaceable = has_clients or (spec.Mode.Replicated.Replicas or 0) > 1
-    return _starts_first(spec) or (is_replaceable and not _is_database(spec))
+    return starts_first(spec) or (is_replaceable and not _is_database(spec))
 
 
 def may_outlast_clients(spec: ServiceSpec) -> bool:
@@ -53,14 +61,14 @@ def may_outlast_clients(spec: ServiceSpec) -> bool:
     may_be_pinned = (
         _writes_data(spec) or _is_database(spec) or (placement and placement.Constraints)
     )
-    return bool(may_be_pinned and _has_networks(spec)) and not _is_job(spec)
+    return bool(may_be_pinned and list_networks(spec)) and not is_job(spec)
 
 
 def drains_without_overlay(spec: ServiceSpec) -> bool:
     """Return whether a service has a host port or a stop delay, but no overlay address."""
-    has_host_ports = [port.PublishMode == PublishMode.HOST for port in _list_ports(spec)]
+    has_host_ports = [port.PublishMode == PublishMode.HOST for port in list_ports(spec)]
     has_delay = STOP_DELAY.is_set(spec.Labels) and get_stop_delay_ns(spec) > 0
-    has_overlay = _has_networks(spec) or not all(has_host_ports)
+    has_overlay = list_networks(spec) or not all(has_host_ports)
     return (any(has_host_ports) or has_delay) and not has_overlay
 
 
@@ -78,23 +86,23 @@ def strips_prefix(spec: ServiceSpec) -> bool:
 def has_hosts_or_devices(spec: ServiceSpec) -> bool:
     """Return whether a stack's service has `extra_hosts` or `devices`."""
     has_either = get_container(spec).Hosts or HOST_DEVICES.is_set(spec.Labels)
-    return bool(has_either and _get_stack(spec))
+    return bool(has_either and get_stack(spec))
 
 
 def has_checked_data(spec: ServiceSpec) -> bool:
     """Return whether a stack's service has a health check, and may start on new data."""
     has_data = _writes_data(spec) or _is_database(spec)
-    return bool(has_data and _get_stack(spec) and get_container(spec).Healthcheck)
+    return bool(has_data and get_stack(spec) and get_container(spec).Healthcheck)
 
 
 def is_stack_database(spec: ServiceSpec) -> bool:
     """Return whether a stack's service runs a database server."""
-    return bool(_get_stack(spec)) and not _is_job(spec) and _is_database(spec)
+    return bool(get_stack(spec)) and not is_job(spec) and _is_database(spec)
 
 
 def has_env_secret(spec: ServiceSpec) -> bool:
     """Return whether a stack's service takes its variables from a `.env` secret."""
-    return bool(_get_stack(spec)) and SECRET_ENV_FILES.is_set(spec.Labels)
+    return bool(get_stack(spec)) and SECRET_ENV_FILES.is_set(spec.Labels)
 
 
 def is_built_with_data(spec: ServiceSpec) -> bool:
@@ -107,23 +115,15 @@ def iter_builds_with_siblings(stored: StoredObjects) -> Iterator[str]:
     built = [spec for spec in stored.services if BUILT_FROM.is_set(spec.Labels)]
     images: dict[str, set[str]] = {}
     for spec in built:
-        images.setdefault(_get_stack(spec), set()).add(BUILT_FROM.read(spec.Labels))
-    return (spec.Name for spec in built if len(images[_get_stack(spec)]) > 1)
+        images.setdefault(get_stack(spec), set()).add(BUILT_FROM.read(spec.Labels))
+    return (spec.Name for spec in built if len(images[get_stack(spec)]) > 1)
 
 
 def iter_builds_beside_secrets(stored: StoredObjects) -> Iterator[str]:
     """Name each built service whose stack has a secret."""
     stacks = {secret.Labels.get(NAMESPACE_LABEL) for secret in stored.secrets}
     built = (spec for spec in stored.services if BUILT_FROM.is_set(spec.Labels))
-    return (spec.Name for spec in built if _get_stack(spec) in stacks)
-
-
-def _get_stack(spec: ServiceSpec) -> str:
-    return spec.Labels.get(NAMESPACE_LABEL, "")
-
-
-def _is_job(spec: ServiceSpec) -> bool:
-    return spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
+    return (spec.Name for spec in built if get_stack(spec) in stacks)
 
 
 def _is_database(spec: ServiceSpec) -> bool:
@@ -134,15 +134,3 @@ def _is_database(spec: ServiceSpec) -> bool:
 def _writes_data(spec: ServiceSpec) -> bool:
     mounts = iter_writable_mounts(get_container(spec).Mounts)
     return any(not mount.source.endswith(".sock") for mount in mounts)
-
-
-def _starts_first(spec: ServiceSpec) -> bool:
-    return spec.UpdateConfig is not None and spec.UpdateConfig.Order == UpdateOrder.START_FIRST
-
-
-def _has_networks(spec: ServiceSpec) -> bool:
-    return bool(spec.TaskTemplate.Networks or spec.Networks)
-
-
-def _list_ports(spec: ServiceSpec) -> list[PortConfig]:
-    return [*spec.EndpointSpec.Ports] if spec.EndpointSpec else []

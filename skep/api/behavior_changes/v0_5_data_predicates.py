@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes.predicates import get_container
+from skep.api.behavior_changes.specs import get_container, get_stack
 from skep.api.behavior_changes.stored import Predicate, StoredObjects
 from skep.api.databases import declares_database
 from skep.api.labels.autoscale import is_scaled_automatically
@@ -197,7 +197,7 @@ def _to_writer(spec: ServiceSpec) -> Writer:
     return Writer(
         id=spec.Name,
         name=spec.Name,
-        stack=spec.Labels.get(NAMESPACE_LABEL, ""),
+        stack=get_stack(spec),
         service=spec.Name,
         image=get_writer_image(container.Image, labels),
         command=(*container.Command, *container.Args),
