@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import re
 import shutil
@@ -69,19 +70,25 @@ def minimal_system(release: str, *packages: str) -> Path:
         pytest.skip("needs debootstrap")
     names = ",".join(packages)
     archive = ROOTFS_CACHE / f"{release}-{hashlib.sha256(names.encode()).hexdigest()[:8]}.tar"
-    if not archive.exists():
-        ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
-        with directory_in_memory() as root, machine_network():
-            debootstrap = subprocess.run(
-                ["debootstrap", "--variant=minbase", f"--include={names}", release, root, _MIRROR],
-                capture_output=True, text=True, check=False,
-            )  # fmt: skip
-            if debootstrap.returncode:
-                pytest.skip(f"no packages of Debian can be had here: {debootstrap.stdout[-200:]}")
-            _run("tar", "-C", root, "--exclude=./var/cache/apt/archives/*.deb", "-cf",
-                 f"{archive}.part", ".")  # fmt: skip
-        Path(f"{archive}.part").rename(archive)
+    ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
+    with archive.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another worker may be building the same system
+        if not archive.exists():
+            _bootstrap(release, names, archive)
     return archive
+
+
+def _bootstrap(release: str, names: str, archive: Path) -> None:
+    with directory_in_memory() as root, machine_network():
+        debootstrap = subprocess.run(
+            ["debootstrap", "--variant=minbase", f"--include={names}", release, root, _MIRROR],
+            capture_output=True, text=True, check=False,
+        )  # fmt: skip
+        if debootstrap.returncode:
+            pytest.skip(f"no packages of Debian can be had here: {debootstrap.stdout[-200:]}")
+        _run("tar", "-C", root, "--exclude=./var/cache/apt/archives/*.deb", "-cf",
+             f"{archive}.part", ".")  # fmt: skip
+    Path(f"{archive}.part").rename(archive)
 
 
 @contextmanager
