@@ -306,7 +306,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     "skep.api.types.overview": {
         "GroupStatus": classify("Service"),
         "GroupMemberStatus": classify("Name Node"),
-        "StatusAdvice": classify("Reason Names Command", Message=MESSAGE),
+        "StatusAdvice": classify("Reason Names Command IsProblem", Message=MESSAGE),
         "Finding": classify("Reason Kind Name Command Since After TaskID ServiceID Stack NodeID", Message=MESSAGE, Output=LOGS),
         "StatusCheck": classify("Name"),
     },

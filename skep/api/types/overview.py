@@ -83,12 +83,16 @@ class StatusCheck(Struct, frozen=True, kw_only=True):
 
 
 class StatusAdvice(Struct, frozen=True, kw_only=True):
-    """A suggestion about the objects `Names`. Unlike a finding, it changes no exit code."""
+    """A suggestion about the objects `Names`. Unlike a finding, it changes no exit code.
+
+    IsProblem:  it is a finding that does not count yet at the cluster's compatibility level.
+    """
 
     Reason: str
     Names: list[str]
     Message: str
     Command: str
+    IsProblem: bool = False
 
 
 class MemberState(StrEnum):

@@ -47,7 +47,13 @@ def format_overview(overview: Overview, *, has_details: bool) -> Iterator[str]:
         yield colored("There is no leader, so the rest may be stale.", "red")
     format_problems = _format_groups if overview.IsGrouped else _format_list
     omitted = counts[Level.ERROR] + counts[Level.WARNING] - len(problems)
-    yield from _format_section("wrong", format_problems(problems, has_details), omitted)
+    if problems or not any(advice.IsProblem for advice in overview.Advice):
+        yield from _format_section("wrong", format_problems(problems, has_details), omitted)
+    else:
+        yield ""
+        yield colored(
+            "There are problems, which this compatibility level gives as advice.", "yellow"
+        )
     omitted = counts[Level.WAITING] + counts[Level.PROGRESS] - len(overview.Changes)
     yield from _format_section("changing", _format_list(overview.Changes), omitted)
     if members := [member for group in overview.Groups for member in group.Members]:

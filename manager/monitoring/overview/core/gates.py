@@ -79,4 +79,5 @@ def apply_gates(finding: Finding, level: CompatibilityLevel) -> Finding | Status
         Names=[finding.Name] if finding.Name else [],
         Message=f"{sanitize_line(subject)}: {finding.Message}",
         Command=finding.Command,
+        IsProblem=True,
     )

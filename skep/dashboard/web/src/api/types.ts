@@ -1036,6 +1036,7 @@ export interface StatusAdvice {
   Names: Array<string>;
   Message: string;
   Command: string;
+  IsProblem: boolean;
 }
 
 export interface StatusCheck {

@@ -24,12 +24,15 @@ export function OverviewPage() {
   const summary = useQuery<ClusterSummary>("/cluster/summary");
   const { error = 0, warning = 0, waiting = 0, progress = 0 } = overview.data?.Counts ?? {};
   const isUnknown = Boolean(overview.error) || problems.some((problem) => problem.IsUnknown);
+  const uncounted = overview.data?.Advice?.filter((advice) => advice.IsProblem) ?? [];
   const badges = overview.data && (
     <>
       {error > 0 && <Badge state={formatCount(error, "error")} tone="bad" />}
       {warning > 0 && <Badge state={formatCount(warning, "warning")} tone="warning" />}
       {isUnknown && <Badge state="unknown" />}
-      {error + warning === 0 && !isUnknown && <Badge state="healthy" tone="good" />}
+      {error + warning + uncounted.length === 0 && !isUnknown && (
+        <Badge state="healthy" tone="good" />
+      )}
     </>
   );
   return (
@@ -46,6 +49,10 @@ export function OverviewPage() {
                 >
                   {isUnknown ? (
                     <Empty icon="warning" title="The cluster's state is unknown" />
+                  ) : uncounted.length > 0 ? (
+                    <Empty icon="warning" title="There are problems">
+                      This compatibility level gives them as advice: see <code>skep status</code>.
+                    </Empty>
                   ) : (
                     <Empty icon="good" title="Nothing is wrong">
                       Failing tasks, lost nodes and expiring secrets appear here.

@@ -8,6 +8,7 @@ from manager.monitoring.overview.core.overview import list_findings
 from manager.reporting.finding import FindingSubject
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.node_health import HealthReport, NodeProblem
+from skep.api.types.nodes import NodeState
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.overview import StatusAdvice
 from tests.fakes.observations import observe
@@ -44,6 +45,19 @@ async def test_certain_fault_is_an_error_at_every_level(shop):
     assert (finding.Level, finding.Reason) == (Level.ERROR, "disk-full")
 
 
+async def test_silent_node_is_an_error_at_an_old_level_once_it_is_down(shop):
+    await shop.cluster.set_level(CompatibilityLevel("0.4.0"))
+    node = shop.view.nodes.require("w1")
+    silent = shop.inspect(evidence={})
+
+    await shop.put(replace(node, status=replace(node.status, State=NodeState.DOWN)))
+    down = shop.inspect(evidence={})
+
+    assert silent.Problems == []
+    assert ("node-silent", True) in [(entry.Reason, entry.IsProblem) for entry in silent.Advice]
+    assert [(f.Level, f.Reason) for f in down.Problems] == [(Level.ERROR, "node-down")]
+
+
 async def test_notifications_get_a_gated_warning(shop):
     await shop.cluster.set_level(CompatibilityLevel("0.3.0"))
     observed = observe(shop.view, health_reports=report(SCARCE_DISK))
@@ -61,7 +75,11 @@ def test_advice_keeps_the_findings_object_message_and_command(reason):
 
     assert apply_gates(finding, CompatibilityLevel.V0_4) == finding
     assert apply_gates(finding, CompatibilityLevel.V0_3) == StatusAdvice(
-        Reason=reason, Names=["web"], Message="service/web: it is odd", Command="skep logs web"
+        Reason=reason,
+        Names=["web"],
+        Message="service/web: it is odd",
+        Command="skep logs web",
+        IsProblem=True,
     )
 
 

@@ -179,3 +179,12 @@ def test_older_level_fails_only_for_a_check_that_cannot_run(reason, code):
     response = build_response(SILENT_NODE | {"Reason": reason}, Checks=checks)
 
     assert run_scripted([response], "status", level="0.4.0") == code
+
+
+@pytest.mark.parametrize("is_problem", [False, True])
+def test_problem_that_is_given_as_advice_is_not_called_nothing(capsys, is_problem):
+    advice = {"Reason": "r", "Names": [], "Message": "m", "Command": "c", "IsProblem": is_problem}
+
+    assert run_scripted([build_response(Advice=[advice])], "status", level="0.4.0") == 0
+
+    assert ("Nothing is wrong." in capsys.readouterr().out) is not is_problem
