@@ -4,6 +4,8 @@ x-redis: &redis
   image: redis:8
   environment: [ROUND]
   volumes: ["data:/data"]
+  # Each server is process 1, so both would save through temp-1.rdb if they stopped at once.
+  stop_signal: SIGKILL
   deploy: {update_config: {monitor: 1s}}
 services:
   queue:
