@@ -278,8 +278,9 @@ def is_permitted(
     is_copy = is_same or (is_judged and has_same_command)
     if rival.kind is not WriterKind.TASK:
         return not _excludes_outsider(access, held, is_same=is_same, is_copy=is_copy)
-    is_tool = writer.kind is WriterKind.SHORT_LIVED and not (is_same or has_same_command)
-    return is_tool or not _excludes_outsider(held, access, is_same=is_same, is_copy=is_copy)
+    if writer.kind is WriterKind.SHORT_LIVED and not (is_same or has_same_command):
+        return True
+    return not _excludes_outsider(held, access, is_same=is_same, is_copy=is_copy)
 
 
 def _may_tasks_share(

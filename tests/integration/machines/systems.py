@@ -1,6 +1,5 @@
 """Cached root file systems of a rented Debian server, and a small apt mirror for them."""
 
-import fcntl
 import hashlib
 import platform
 import re
@@ -16,6 +15,7 @@ from tests.integration.node.debian import (
     REPOSITORY,
     ROOTFS_CACHE,
     directory_in_memory,
+    lock_cache_entry,
     minimal_system,
 )
 from tests.suite.namespaces import machine_network
@@ -29,15 +29,14 @@ _INSTALL = ("apt-get", "install", "-y", "-q", "--no-install-recommends")
 
 def build_fresh_system(system):
     """Return a tar of a system with systemd, sshd and sudo, and nothing that Skep needs."""
-    with _lock(f"{system}-fresh"):
-        return minimal_system(RELEASES[system], *_SERVER_PACKAGES)
+    return minimal_system(RELEASES[system], *_SERVER_PACKAGES)
 
 
 def build_prepared_system(system):
     """Return a tar of a fresh system that has Skep's dependencies, which saves their install."""
     packages = (*_list_dependencies(), *_WIREGUARD_PACKAGES)
     archive = _get_cache_path(system, packages).with_suffix(".tar")
-    with _lock(archive.name):
+    with lock_cache_entry(archive.name):
         if not archive.exists():
             with _unpack_with_indexes(system) as root:
                 run("chroot", root, *_INSTALL, *packages)
@@ -53,7 +52,7 @@ def build_mirror(system):
     """Return a flat apt repository with Skep's dependencies, some firewalls and pip."""
     packages = (*_list_dependencies(), *_WIREGUARD_PACKAGES, *_FIREWALL_PACKAGES, "python3-pip-whl")
     mirror = _get_cache_path(system, packages).with_suffix(".mirror")
-    with _lock(mirror.name):
+    with lock_cache_entry(mirror.name):
         if not (mirror / "Packages").exists():
             mirror.mkdir(exist_ok=True)
             with _unpack_with_indexes(system) as root:
@@ -70,7 +69,7 @@ def download_wheels(system):
     pins = run(sys.executable, str(REPOSITORY / "packaging/deb/collect.py"), "skep-engine").split()
     pins.append("setuptools")  # for a build on a server, which has no environment yet
     folder = _get_cache_path(system, pins).with_suffix(".wheels")
-    with _lock(folder.name), machine_network():
+    with lock_cache_entry(folder.name), machine_network():
         if not folder.exists():
             tags = [f"--platform=manylinux_2_{n}_{platform.machine()}" for n in (17, 28)]
             tags.append(f"--platform=manylinux2014_{platform.machine()}")
@@ -110,12 +109,3 @@ def _unpack_with_indexes(system):
         Path(root, "usr/sbin/policy-rc.d").chmod(0o755)
         subprocess.run(["chroot", root, "apt-get", "update", "-qq"], check=True)
         yield root
-
-
-@contextmanager
-def _lock(name):
-    """Keep other test processes from building the same cache entry."""
-    ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
-    with (ROOTFS_CACHE / f"{name}.lock").open("w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        yield

@@ -64,15 +64,22 @@ def directory_in_memory() -> Iterator[str]:
             _run("umount", "--lazy", directory)
 
 
+@contextmanager
+def lock_cache_entry(name: str) -> Iterator[None]:
+    """Keep other test processes from building the same cache entry."""
+    ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
+    with (ROOTFS_CACHE / f"{name}.lock").open("w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
 def minimal_system(release: str, *packages: str) -> Path:
     """Return a cached tar of a minimal system with these packages."""
     if not shutil.which("debootstrap"):
         pytest.skip("needs debootstrap")
     names = ",".join(packages)
     archive = ROOTFS_CACHE / f"{release}-{hashlib.sha256(names.encode()).hexdigest()[:8]}.tar"
-    ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
-    with archive.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another worker may be building the same system
+    with lock_cache_entry(archive.stem):
         if not archive.exists():
             _bootstrap(release, names, archive)
     return archive
