@@ -13,7 +13,6 @@ import msgspec
 from manager.dispatcher.core.member_names import get_container_id
 from manager.logs.kept import read_last_lines
 from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
-from manager.stacks.core.masking import MAX_LINES
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_release import has_engine_0_4
@@ -27,6 +26,7 @@ from skep.api.frames import HEADER, Stream
 from skep.api.types.containers import Health
 from skep.api.types.stacks import FailedTask
 from skep.process.clock import Clock
+from skep.process.stack_traces import SEARCHED_LINES
 from skep.process.tasks import wait_first
 
 TIMEOUT_S: Final = 5.0
@@ -48,7 +48,7 @@ async def read_failed_tasks(
 ) -> list[FailedTask]:
     """Return the records of tasks, with their output or the reason why it is missing."""
     outputs = await asyncio.gather(
-        *(read_output(open_stream, clock, view, task, MAX_LINES, TIMEOUT_S) for task in tasks)
+        *(read_output(open_stream, clock, view, task, SEARCHED_LINES, TIMEOUT_S) for task in tasks)
     )
     return [describe_failed_task(view, *pair) for pair in zip(tasks, outputs, strict=True)]
 
@@ -98,7 +98,7 @@ async def _read_kept_output(open_stream: OpenStream, view: View, task: Task) -> 
     if node is None or not has_engine_0_4(node):
         return TaskOutput(problem="its log is missing: its container was removed")
     try:
-        return TaskOutput(await read_last_lines(open_stream, node, task.id, MAX_LINES))
+        return TaskOutput(await read_last_lines(open_stream, node, task.id, SEARCHED_LINES))
     except Unavailable as error:
         return TaskOutput(problem=f"its log is missing: {error.message}")
 

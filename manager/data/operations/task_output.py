@@ -14,10 +14,10 @@ from manager.state.objects.task import Task
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import SkepError
-from skep.api.types.volume_operations import OUTPUT_LINES
+from skep.process.stack_traces import SEARCHED_LINES
 
 _TIMEOUT_S: Final = 10.0
-_QUERY: Final = f"stdout=1&stderr=1&tail={OUTPUT_LINES}".encode()
+_QUERY: Final = f"stdout=1&stderr=1&tail={SEARCHED_LINES}".encode()
 
 
 async def read_last_lines(run: OperationRun, task: Task | None) -> list[str]:

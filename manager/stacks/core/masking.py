@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 from skep.api.secret_parts import list_secret_parts
 from skep.process.printable import escape_control_characters
+from skep.process.stack_traces import SEARCHED_LINES, take_last_lines
 
 MASK: Final = "***"
 MAX_LINES: Final = 20
@@ -45,10 +46,11 @@ def list_secret_texts(values: Iterable[bytes]) -> set[str]:
 
 def summarize_output(output: bytes, secret_texts: Collection[str]) -> str:
     """Return the last lines of some output, masked and truncated, with control codes escaped."""
-    lines = output.rstrip().split(b"\n")[-MAX_LINES:]
+    lines = output.rstrip().split(b"\n")[-SEARCHED_LINES:]
     # Search past the truncation point, so that a secret that straddles it still matches.
     search_length = 2 * MAX_LINE_LENGTH
     texts = [_decode(line[: 8 * search_length]).rstrip()[: search_length + 1] for line in lines]
+    texts = take_last_lines(texts, MAX_LINES)
     joined = "\n".join(texts)
     present = [text for text in secret_texts if text in joined]
     masked = [_mask(text, present) for text in texts]

@@ -10,6 +10,7 @@ from msgspec import Struct, field
 
 from skep.api.types.nodes import DrainRequest
 from skep.process.printable import sanitize_line
+from skep.process.stack_traces import take_last_lines
 
 OUTPUT_LINES: Final = 15
 
@@ -49,7 +50,7 @@ class VolumeOperationPhase(StrEnum):
 
 def select_last_lines(lines: Sequence[str]) -> list[str]:
     """Return the part of a command's output that an operation keeps."""
-    return [sanitize_line(line) for line in lines[-OUTPUT_LINES:]]
+    return [sanitize_line(line) for line in take_last_lines(lines, OUTPUT_LINES)]
 
 
 class VolumeOperationStatus(Struct, frozen=True, kw_only=True):

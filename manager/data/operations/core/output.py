@@ -6,7 +6,8 @@ from collections import deque
 from typing import Final
 
 from skep.api.frames import HEADER
-from skep.api.types.volume_operations import OUTPUT_LINES, select_last_lines
+from skep.api.types.volume_operations import select_last_lines
+from skep.process.stack_traces import SEARCHED_LINES
 
 _MAX_LINE_BYTES: Final = 4096
 
@@ -18,7 +19,7 @@ class OutputTail:
         self._header = b""
         self._unread_bytes = 0
         self._line = b""
-        self._lines: deque[bytes] = deque(maxlen=OUTPUT_LINES)
+        self._lines: deque[bytes] = deque(maxlen=SEARCHED_LINES)
 
     def feed(self, chunk: bytes) -> None:
         """Add the next bytes of the log, which may end anywhere in a frame."""

@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from skep.process.stack_traces import is_frame
+
 MAX_LINES: Final = 5
 
 _MAX_ERROR_LINES: Final = 3
@@ -36,9 +38,11 @@ def select_lines(log: bytes, stderr: bytes, *, has_ended: bool, is_slow: bool = 
     heads = [line[:_SEARCHED_BYTES] for line in lines]
     newest_first = range(len(lines) - 1, -1, -1)
     messages = [index for index in newest_first if not _ACCESS.search(heads[index])]
+    # A frame may name a class such as `ErrorHandler`, and would crowd the error out.
+    texts = [index for index in messages if not is_frame(heads[index].decode(errors="replace"))]
     errors: list[int] = []
     for pattern in (_SLOW, _ERROR) if is_slow else (_ERROR,):
-        errors = errors or [index for index in messages if pattern.search(heads[index].lower())]
+        errors = errors or [index for index in texts if pattern.search(heads[index].lower())]
     if has_ended:
         chosen = [*_take_distinct(heads, errors)[:_MAX_ERROR_LINES], *(messages or newest_first)]
     else:

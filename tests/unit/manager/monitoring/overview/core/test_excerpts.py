@@ -35,6 +35,12 @@ def test_crash_shows_its_error_above_a_long_stack_trace():
     assert lines == ["panic: nil map", *frames[-4:]]
 
 
+def test_frames_that_name_errors_do_not_crowd_the_error_out():
+    frames = [f"\tat org.example.{name}ErrorHandler.handle(Main.java)" for name in "GHIJKLMN"]
+
+    assert select(["ERROR: no database", *frames]) == ["ERROR: no database"]
+
+
 def test_slow_responses_prefer_lines_about_slow_operations():
     lines = ["slow query: SELECT 1", "error: no favicon"]
 
