@@ -35,7 +35,6 @@ from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_r
 from manager.orchestrator.core.overlap import (
     check_overlap,
     keep_unset_order,
-    starts_first_by_default,
 )
 from manager.orchestrator.core.spec_versions import (
     keep_count,
@@ -230,11 +229,7 @@ def store_update(
         *_list_blocked_warnings(tx, stored),
         *list_address_warnings(stored.spec, tx.nodes),
         *([] if is_on_ingress(service.spec) else list_ingress_warnings(stored.spec, tx.networks)),
-        *(
-            []
-            if starts_first_by_default(tx, stored)
-            else iter_outage_warnings(service.spec, stored.spec)
-        ),
+        *iter_outage_warnings(tx, service.spec, stored),
         *iter_gateway_warnings(tx, stored, {} if collector is None else collector.reports.latest),
     ]
 

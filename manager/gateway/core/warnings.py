@@ -14,6 +14,11 @@ from manager.allocator.core.vips import (
 )
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 from manager.orchestrator.core.defaults import update_policy
+from manager.orchestrator.core.overlap import (
+    defaults_to_start_first,
+    explain_conflict,
+    find_exclusive_source,
+)
 from manager.orchestrator.core.replicated import get_replicas
 from manager.reporting.finding import join_escaped_names
 from manager.rollouts.core.policy import parse_rollout_policy
@@ -72,8 +77,9 @@ def iter_canary_weight_warnings(
         )
 
 
-def iter_outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
-    """Yield a warning if a rolling update of an HTTP service stops all its tasks at once."""
+def iter_outage_warnings(tx: Transaction, previous: ServiceSpec, service: Service) -> Iterator[str]:
+    """Yield a warning if an update stops all tasks of an HTTP service, though they may overlap."""
+    spec = service.spec
     if spec.Mode.Replicated is None or not get_replicas(spec) or not get_replicas(previous):
         return
     if parse_rollout_policy(spec).strategy is not Strategy.ROLLING:
@@ -82,7 +88,10 @@ def iter_outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[s
     is_replacing = not has_same_template(previous, spec)
     policy = update_policy(spec, is_rollback=False)
     is_replacing_all = not 0 < policy.parallelism < get_replicas(spec)
-    if is_http and is_replacing and is_replacing_all and not policy.is_start_first:
+    if not (is_http and is_replacing and is_replacing_all) or policy.is_start_first:
+        return
+    must_stop_first = explain_conflict(tx, service) or find_exclusive_source(tx, service)
+    if not must_stop_first and not defaults_to_start_first(tx, service):
         yield (
             "requests will fail, because this update stops all tasks before it starts new ones: "
             "use --update-order start-first, or more replicas than --update-parallelism"

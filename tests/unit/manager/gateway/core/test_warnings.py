@@ -11,6 +11,7 @@ from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.configs import ConfigReference, ConfigSpec
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.secrets import FileTarget
+from skep.api.types.containers import Mount
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import ContainerSpec
 from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
@@ -126,3 +127,14 @@ async def test_nodes_whose_gateway_has_a_problem_are_named():
         )
 
     assert_phrases(warnings, ["the gateway on host-w2 reports a problem"])
+
+
+@pytest.mark.parametrize(("is_read_only", "phrases"), [(False, []), (True, [OUTAGE])])
+async def test_start_first_is_not_advised_for_the_writer_of_a_volume(is_read_only, phrases):
+    template = on_net(1).TaskTemplate
+    mount = Mount(Type="volume", Source="data", Target="/data", ReadOnly=is_read_only)
+    container = replace(template.ContainerSpec, Mounts=[mount])
+    fields = {"TaskTemplate": replace(template, ContainerSpec=container)}
+
+    async with overlay_harness() as harness:
+        assert_phrases(await warnings_of(harness, PORT, replicas=1, **fields), phrases)
