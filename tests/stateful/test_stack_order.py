@@ -240,6 +240,33 @@ def test_streams_are_awaited_in_old_stacks_updates_or_by_the_label(
     assert tuple(results) == expected
 
 
+@pytest.mark.parametrize(
+    ("order", "labels", "level", "timeout_s"),
+    [
+        ("stop-first", HTTP, CompatibilityLevel.V0_6, 2),
+        ("stop-first", HTTP, CompatibilityLevel.V0_5, 30),
+        ("stop-first", {**HTTP, "skep.http.drain": "5m"}, CompatibilityLevel.V0_6, 300),
+        ("start-first", HTTP, CompatibilityLevel.V0_6, 30),
+    ],
+)
+def test_open_request_prolongs_no_outage_unless_the_label_asks(
+    shop: Shop, order, labels, level, timeout_s
+) -> None:
+    shop.call(set_level(shop.env, level))
+    web = replace(WEB, Labels=labels, UpdateConfig=UpdateConfig(Order=order))
+    shop.deploy("1", web)
+    shop.wait(10)
+    (old,) = shop.running("shop_web")
+    timeouts_s = []
+
+    shop.deploy("2", web)
+    for _ in range(100):
+        timeouts_s.append(compute_drain_policy(shop.view, old.id).timeout_s)
+        shop.wait(0.1)
+
+    assert next(filter(None, timeouts_s)) == timeout_s
+
+
 def test_streams_are_awaited_in_a_rollback_at_an_older_level(shop: Shop) -> None:
     shop.call(set_level(shop.env, CompatibilityLevel.V0_3))
     for version in "12":

@@ -11,13 +11,14 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import has_stack_default
 from skep.api.behavior_changes.v0_3 import TRAEFIK_DELAY
 from skep.api.behavior_changes.v0_4 import STREAMS_AT_STOP, STREAMS_IN_ROLLBACKS
+from skep.api.behavior_changes.v0_6 import DRAIN_IN_OUTAGE
 from skep.api.labels.http import http_settings
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http import HTTP_DRAIN
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 
-_IMMEDIATE_DRAIN_NS = 2 * SECOND_NS
+_SHORT_DRAIN_NS = 2 * SECOND_NS
 
 
 class DrainPolicy(Struct, frozen=True):
@@ -50,26 +51,30 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     settings = http_settings(service.spec.Labels)
     is_rolled_back = has_rollback_status(service) and task.spec_version != service.spec_version
     if is_rolled_back and is_immediate(service):
-        timeout_ns = 0 if settings is None else min(settings.drain_ns, _IMMEDIATE_DRAIN_NS)
+        timeout_ns = 0 if settings is None else min(settings.drain_ns, _SHORT_DRAIN_NS)
         return DrainPolicy(timeout_s=timeout_ns / SECOND_NS, waits_for_streams=False)
     has_default = not is_change_disabled(view, TRAEFIK_DELAY)
     delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec, has_default=has_default)
     cuts_streams = has_stack_default(view, service.spec, STREAMS_AT_STOP) or (
         is_rolled_back and not is_change_disabled(view, STREAMS_IN_ROLLBACKS)
     )
+    timeout_ns = 0 if settings is None else settings.drain_ns
+    has_own_timeout = HTTP_DRAIN.is_set(service.spec.Labels)
+    if (delay_ns or timeout_ns) and _is_outage(view, service):
+        delay_ns = 0
+        if not has_own_timeout and not is_change_disabled(view, DRAIN_IN_OUTAGE):
+            timeout_ns = min(timeout_ns, _SHORT_DRAIN_NS)
     return DrainPolicy(
-        delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / SECOND_NS,
-        timeout_s=0 if settings is None else settings.drain_ns / SECOND_NS,
-        waits_for_streams=settings is None
-        or HTTP_DRAIN.is_set(service.spec.Labels)
-        or not cuts_streams,
+        delay_s=delay_ns / SECOND_NS,
+        timeout_s=timeout_ns / SECOND_NS,
+        waits_for_streams=settings is None or has_own_timeout or not cuts_streams,
     )
 
 
 def _is_outage(view: View, service: Service) -> bool:
     """Return whether no task is running while a replacement task is waiting to start.
 
-    In that case a stop delay would only prolong the downtime.
+    Every new request then fails for as long as the task waits, as it would for one long poll.
     """
     is_waiting = False
     for task in map(view.tasks.require, view.tasks.list_ids(service=service.id)):

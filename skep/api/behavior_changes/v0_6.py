@@ -5,8 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from skep.api.behavior_changes import predicates
 from skep.api.behavior_changes.change import BehaviorChange
-from skep.api.behavior_changes.stored import no_object
+from skep.api.behavior_changes.stored import no_object, services
 from skep.api.compatibility import CompatibilityLevel
 
 _gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_6)
@@ -16,4 +17,11 @@ OUTDATED_LIBRARIES: Final = _gated(
     "does not report it",
     "warns of `outdated-libraries`, and so exits with 1 under `--strict`",
     affects=no_object,
+)
+DRAIN_IN_OUTAGE: Final = _gated(
+    "an open request of a task whose replacement waits for it, while no other task of its service "
+    "runs, without `skep.http.drain`",
+    "delays the stop signal by up to 30 seconds",
+    "delays it by up to two seconds",
+    affects=services(predicates.has_default_drain),
 )
