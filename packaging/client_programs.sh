@@ -70,8 +70,23 @@ install_postgresql() {
     conda_install "$PWD/env" postgresql=18.6
 }
 
+install_postgresql17() {
+    conda_install "$PWD/env" postgresql=17.10
+}
+
+install_locale() { # that of PostgreSQL's image
+    localedef -i en_US -f UTF-8 "$PWD/en_US.utf8"
+}
+
 install_redis() {
     conda_install "$PWD/env" redis-server=8.8.0
+}
+
+install_mariadb() {
+    "$top/../../packaging/take_packages.sh" bookworm "$PWD/tree" mariadb-{server,client}{,-core} \
+        libaio1 liburing2 libpmem1 libnuma1 libndctl6 libdaxctl1 libkmod2 ||
+        fail "cannot download Debian's packages of MariaDB; this needs apt-get and dpkg."
+    ln -s tree/usr env
 }
 
 install_gunicorn() { # with a driver for PostgreSQL
@@ -145,18 +160,11 @@ install_mysql() { # for `make test-soak`
     conda_install "$PWD/env" mysql-server=9.6.0 mysql-client=9.6.0
 }
 
-install_mariadb() { # for `make test-soak`
-    "$top/../../packaging/take_packages.sh" bookworm "$PWD/tree" mariadb-{server,client}{,-core} \
-        libaio1 liburing2 libpmem1 libnuma1 libndctl6 libdaxctl1 libkmod2 ||
-        fail "cannot download Debian's packages of MariaDB; this needs apt-get and dpkg."
-    ln -s tree/usr env
-}
-
-install_mongodb() { # for `make test-soak`; its licence is not open source, so it is only run in tests
+install_mongodb() { # for `make test-soak` and `test-apps`; its licence is not open source, so it is only run in tests
     conda_install "$PWD/env" mongodb=8.0.23 mongo-tools=100.13.0
 }
 
-install_mongosh() { # for `make test-soak`; neither Debian nor conda-forge has it
+install_mongosh() { # for `make test-soak` and `test-apps`; neither Debian nor conda-forge has it
     echo '{"dependencies": {"mongosh": "2.5.0"}}' >package.json
     install_node
     mkdir -p env/bin

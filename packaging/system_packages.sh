@@ -103,6 +103,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need pdns-backend-sqlite3 test -d /usr/share/pdns-backend-sqlite3
     need nginx-light has_server nginx
     need debootstrap has debootstrap
+    need locales test -e /usr/share/i18n/locales/en_US
     need e2fsprogs has_server mkfs.ext4
     need xfsprogs has_server mkfs.xfs
     need openssh-server has_server sshd

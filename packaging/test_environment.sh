@@ -18,14 +18,14 @@ if command -v npm >/dev/null || [ "$(id -u)" -eq 0 ]; then packaging/dashboard_t
 if grep -qsx ID=debian /etc/os-release; then
     packaging/docker_plugins.sh >/dev/null
     packaging/other_builders.sh docker-26.1
-    packaging/client_programs.sh patroni
+    packaging/client_programs.sh patroni mariadb
 else
-    leave_out "they come from Debian's archive" buildx dockerd patroni
+    leave_out "they come from Debian's archive" buildx dockerd patroni mariadb
     command -v chromium >/dev/null || leave_out "it is not on PATH" chromium
 fi
 
 needs_micromamba=()
-for part in traefik vault postgresql redis gunicorn rclone restic cosign actionlint helm notation csi plugins oidc; do
+for part in traefik vault postgresql postgresql17 locale redis gunicorn rclone restic cosign actionlint helm notation csi plugins oidc; do
     status=0
     packaging/client_programs.sh "$part" || status=$?
     case $status in

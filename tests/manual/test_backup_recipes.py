@@ -191,8 +191,7 @@ def test_recipe_brings_the_rows_back(swarm, name):
 
     assert "dump lacks" not in shell.run(manager, f"skep volume backup {name}_rows")
     run_client(manager, name, client, change)
-    if name != "mongo":  # its stand-in lacks mongosh: see test_recipe_scripts.py
-        flush(manager, name)
+    flush(manager, name)
     assert "is proven" in shell.run(manager, f"skep volume trial {name}_rows", timeout_s=200)
     shell.run(manager, f"skep volume restore {name}_rows --replace", timeout_s=200)
 

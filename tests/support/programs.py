@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-_PARTS = Path(__file__).parents[2] / "build/clients"
+PARTS = Path(__file__).parents[2] / "build/clients"
 
 
 def require_program(name, part=None):
     """Return the path of a program; skip the test if it is not installed."""
     part = part or name
-    path = _PARTS / part / "env/bin" / name
+    path = PARTS / part / "env/bin" / name
     if not path.exists():
         pytest.skip(f"{part} is not installed; run packaging/client_programs.sh {part}")
     return path

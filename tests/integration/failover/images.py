@@ -6,8 +6,9 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
-from tests.integration.application.images import _copy, _make_postgres
+from tests.integration.databases.official import make_image
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
+from tests.integration.node.program_layers import copy_programs
 from tests.manual.pages import ROOT
 from tests.support.programs import require_program
 
@@ -25,8 +26,12 @@ def save_member_bases():
 @cache
 def make_member_bases():
     """Return `postgres:17` with Patroni installed, and etcd's image."""
-    postgres = _make_postgres()
-    return [replace(postgres, layers=[*postgres.layers, *_make_patroni_layers()]), make_etcd()]
+    return [add_patroni(make_image("postgres:17")), make_etcd()]
+
+
+def add_patroni(postgres):
+    """Return a stand-in for PostgreSQL's image, with Patroni installed."""
+    return replace(postgres, layers=[*postgres.layers, *_make_patroni_layers()])
 
 
 def make_etcd():
@@ -42,10 +47,8 @@ def find_libraries():
 
 
 def _make_patroni_layers():
-    names = ("pg_basebackup", "pg_rewind", "pg_controldata", "pg_waldump")
-    programs = [require_program(name, "postgresql").resolve() for name in names]
     library, packages = Path(os.__file__).parent, find_libraries()
-    files = [programs[0].parents[1] / "lib/libpqwalreceiver.so"]
+    files = []
     for top, unused in ((library, _UNUSED), (packages, ("wcwidth", "tzdata", "click"))):
         for entry in top.iterdir():
             if not entry.name.startswith(unused):
@@ -54,10 +57,5 @@ def _make_patroni_layers():
     links = [
         ImageFile("usr/bin/python3", str(_PYTHON)),
         ImageFile("opt/skep-member/lib", str(packages)),
-        # The stand-in has only /bin on its PATH.
-        *(
-            ImageFile(f"bin/{name}", f"/usr/local/bin/{name}")
-            for name in ("etcd", "skep-member", "skep-member-rewind")
-        ),
     ]
-    return [_copy([_PYTHON, *programs], files), make_layer(links)]
+    return [copy_programs([_PYTHON], files), make_layer(links)]

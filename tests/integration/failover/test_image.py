@@ -2,10 +2,10 @@
 
 import shutil
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
+from tests.integration.databases.official import ENTRYPOINTS
 from tests.integration.failover.group import SLOTS, TIMEOUT_S, prepare_group
 from tests.integration.failover.images import CONTEXT, make_etcd
 from tests.integration.node.conftest import new_node, with_busybox
@@ -17,7 +17,6 @@ from tests.support.waiting import wait_until
 
 pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(1800)]
 
-_ENTRYPOINTS = Path(__file__).parents[1] / "application/entrypoints"
 # As the official image does from version 18, it has the data in a subfolder of the volume.
 _BASE = """
 FROM debian:local
@@ -52,7 +51,7 @@ def build_member(builder, release, major, folder):
     """Build `postgres:17` as Debian's PostgreSQL, and `prepared` on it."""
     system = minimal_system(release, "ca-certificates")
     builder.docker("import", str(system), "debian:local", timeout_s=TIMEOUT_S)
-    scripts = (_ENTRYPOINTS / name for name in ("functions.sh", "postgres.sh"))
+    scripts = (ENTRYPOINTS / name for name in ("functions.sh", "postgres.sh"))
     (folder / "docker-entrypoint.sh").touch(0o755)
     (folder / "docker-entrypoint.sh").write_text("".join(path.read_text() for path in scripts))
     shutil.copy(BUSYBOX, folder)

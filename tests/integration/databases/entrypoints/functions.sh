@@ -20,6 +20,23 @@ leave_root() { # USER FOLDERS ARGUMENT...: give the folders to the user, and sta
     exec busybox su -p -s /bin/sh "$user" -- -e "$0" "$@"
 }
 
+run_init_scripts() { # SUFFIX CLIENT...: the client reads the files that end with the suffix
+    suffix=$1
+    shift
+    for script in /docker-entrypoint-initdb.d/*; do
+        case $script in
+        *.sh) if [ -x "$script" ]; then "$script"; else (. "$script"); fi ;;
+        *."$suffix") "$@" <"$script" ;;
+        *."$suffix".gz) gzip -dc "$script" | "$@" ;;
+        *) echo "ignoring $script" ;;
+        esac
+    done
+}
+
+only_asks() { # ARGUMENT...: whether the server will only print its help or version
+    case " $* " in *" --help "* | *" --version "* | *" -V "*) ;; *) return 1 ;; esac
+}
+
 refuse() {
     echo "$1" >&2
     exit 1

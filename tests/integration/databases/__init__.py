@@ -1,0 +1,6 @@
+"""Stand-ins for the databases' official images, with the real servers.
+
+official.py    the images: their paths, variables, volumes and users
+entrypoints/   their first start, init scripts and refusals
+derived/       images that users build on them
+"""

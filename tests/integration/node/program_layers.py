@@ -1,0 +1,34 @@
+"""Image layers with programs of this machine."""
+
+import io
+import os
+import re
+import tarfile
+
+from tests.integration.cluster.lan import run
+from tests.support.programs import require_program
+
+
+def find_program(part, name):
+    """Return the real path of a program that packaging/client_programs.sh has installed."""
+    return require_program(name, part).resolve()
+
+
+def copy_programs(programs, files=(), folder="bin"):
+    """Return a layer with programs, files and their libraries, at this machine's paths.
+
+    `folder` gets a link to each program.
+    """
+    linked = [*programs, *(path for path in files if path.suffix == ".so")]
+    libraries = re.findall(r"(/\S+) \(0x", run("ldd", *map(str, linked)))
+    paths = sorted({os.path.normpath(path) for path in (*programs, *files, *libraries)})
+    buffer = io.BytesIO()
+    # Times are kept, since Python compares them with those of its compiled modules.
+    with tarfile.open(fileobj=buffer, mode="w", dereference=True) as tar:
+        for path in paths:
+            tar.add(path, path[1:])
+        for program in programs:
+            link = tarfile.TarInfo(f"{folder}/{program.name}")
+            link.type, link.linkname = tarfile.SYMTYPE, str(program)
+            tar.addfile(link)
+    return buffer.getvalue()
