@@ -1,3 +1,5 @@
+"""The end of an output keeps the error above a stack trace."""
+
 import pytest
 
 from skep.process.stack_traces import take_last_lines

@@ -9,9 +9,9 @@ from manager.gateway.core.warnings import iter_gateway_warnings
 from manager.state.objects.config import Config
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.configs import ConfigReference, ConfigSpec
+from skep.api.types.containers import Mount
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.secrets import FileTarget
-from skep.api.types.containers import Mount
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import ContainerSpec
 from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness

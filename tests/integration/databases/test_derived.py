@@ -1,0 +1,119 @@
+"""Images that users build on the official ones keep their rows through restores and data copies."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.integration.databases.official import make_image
+from tests.integration.node.images import docker_archive
+from tests.manual.conftest import needs_hosts, swarm
+from tests.manual.project import Project
+
+__all__ = ["swarm"]
+
+pytestmark = [needs_hosts, pytest.mark.timeout(400)]
+
+HOSTS = 1
+PSQL = "psql -U postgres -XAtqc"
+MARIADB = "mariadb -u app -pof-app shop -Ne"
+IS_TEMPLATE = "datistemplate AND datname = 'template_places'"
+CREATE = f"""{PSQL} "CREATE TABLE orders AS SELECT 'kept' AS item" """
+
+
+class LoadWithoutCommandError(AssertionError):
+    """The load's server has run without the settings in the image's CMD."""
+
+
+LOAD_READS_ONLY_THE_SPEC = pytest.mark.xfail(
+    reason="a load takes its server's arguments from the spec, and misses the image's CMD",
+    raises=LoadWithoutCommandError,
+    strict=True,
+)
+
+
+@dataclass(frozen=True)
+class Derived:
+    """`read` prints `kept` after `write`."""
+
+    base: str
+    path: str
+    write: str
+    read: str
+
+
+IMAGES = {
+    "redis-settings": Derived("redis:8", "/data", "redis-cli SET item kept", "redis-cli GET item"),
+    "postgres-preload": Derived(
+        "postgres:17", "/var/lib/postgresql/data", CREATE, f"{PSQL} 'TABLE orders'"
+    ),
+    "postgres-template": Derived(
+        "postgres:18",
+        "/var/lib/postgresql",
+        CREATE,
+        f"""{PSQL} "SELECT item FROM orders, pg_database WHERE {IS_TEMPLATE}" """,
+    ),
+    "mariadb-views": Derived(
+        "mariadb:10.11",
+        "/var/lib/mysql",
+        f"""{MARIADB} "INSERT INTO orders VALUES ('kept')" """,
+        f"{MARIADB} 'SELECT item FROM shipped'",
+    ),
+}
+NAMES = [
+    pytest.param("redis-settings", marks=LOAD_READS_ONLY_THE_SPEC),
+    pytest.param("postgres-preload", marks=LOAD_READS_ONLY_THE_SPEC),
+    "postgres-template",
+    "mariadb-views",
+]
+
+
+@pytest.fixture(scope="module")
+def manager(swarm, tmp_path_factory):
+    repository = f"RESTIC_REPOSITORY={tmp_path_factory.mktemp('backups')}\nRESTIC_PASSWORD=hush\n"
+    swarm[0].docker("secret", "create", "backups", "-", stdin=repository.encode())
+    swarm[0].skep("cluster", "label", "skep.backup.repository=backups")
+    return swarm[0]
+
+
+def prepare(manager, name, stack):
+    """Return a project that builds the image, and that `skep init` has yet to complete."""
+    image = IMAGES[name]
+    manager.docker("load", stdin=docker_archive([make_image(image.base)]))
+    db = {
+        "build": str(Path(__file__).parent / "derived" / name),
+        "environment": {"POSTGRES_PASSWORD": "secret", "MARIADB_ROOT_PASSWORD": "secret"},
+        "volumes": [f"rows:{image.path}"],
+    }
+    compose = {"name": stack, "services": {"db": db}, "volumes": {"rows": None}}
+    return Project(manager, yaml.safe_dump(compose))
+
+
+def check_load(project, name, command, stack):
+    """Run a command that loads a dump into a stack, and read the row there."""
+    output = project.run(f"{command} && skep exec --stack {stack} db {IMAGES[name].read}; true")
+    if "must be in shared_preload_libraries" in output or output.endswith("\n\n"):  # no such key
+        raise LoadWithoutCommandError(output)
+    assert output.endswith("\nkept\n"), output
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_restore_brings_the_rows_back(manager, name):
+    with prepare(manager, name, name) as project:
+        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+        project.run(f"skep volume backup {name}_rows")
+
+        check_load(project, name, f"skep volume restore {name}_rows --replace", name)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_data_copy_has_the_rows(manager, name):
+    source, copy = f"source-{name}", f"copy-{name}"
+    with prepare(manager, name, source) as project:
+        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+
+        try:
+            check_load(project, name, f"skep deploy --stack {copy} --data-from {source}", copy)
+        finally:
+            manager.skep("stack", "rm", copy, check=False)
