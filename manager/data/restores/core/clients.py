@@ -10,11 +10,12 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.service import Service
 from manager.state.queries.task_state import counts_as_running
+from skep.api.databases import find_declared_server
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 
 
 def iter_client_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Iterator[str]:
-    """Name the other services of a restored database's stack, since any may be its client."""
+    """Name the stack's services that may be clients of a restored database: all but databases."""
     stacks = {v.owner for v in restore.volumes if v.owner and _replaces_database(v, group)}
     services = (service for stack in stacks for service in tx.services.by(owner=stack))
     specs = {s.spec.Name: s.spec for s in services if _may_cache_rows(tx, s)}
@@ -42,5 +43,7 @@ def _replaces_database(volume: RestoredVolume, group: DataGroup) -> bool:
 
 
 def _may_cache_rows(tx: Transaction, service: Service) -> bool:
-    tasks = () if service.job else tx.tasks.by(service=service.id)
+    if service.job or find_declared_server(service.spec.Labels):
+        return False
+    tasks = tx.tasks.by(service=service.id)
     return any(counts_as_running(task, tx.nodes.get(task.node_id)) for task in tasks)

@@ -215,7 +215,8 @@ def test_newer_secret_of_a_databases_client_gets_a_warning(world, target, is_war
 @pytest.mark.parametrize(("target", "is_warned"), [("/var/lib/mysql", True), ("/uploads", False)])
 def test_restore_of_a_database_names_its_running_clients(world, target, is_warned) -> None:
     world.back_up("shop_pg")
-    world.run(app("db", volume("shop_pg", target)), app("web"), app("idle", count=0))
+    queue = app("queue", labels={"skep.database": "redis"})
+    world.run(app("db", volume("shop_pg", target)), app("web"), app("idle", count=0), queue)
 
     plan = world.start_restore("shop_pg", Replace=True, DryRun=True)
 
