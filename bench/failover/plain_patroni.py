@@ -126,7 +126,7 @@ def _build_patroni_config(
         "postgresql": {
             "listen": "*:5432",
             "connect_address": f"{address}:5432",
-            "bin_dir": str(require_program("postgres", "postgresql").resolve().parent),
+            "bin_dir": str(require_program("postgres", "postgresql17").resolve().parent),
             "data_dir": str(folder / f"data-{number}"),
             "pgpass": str(folder / f"pgpass-{number}"),
             "authentication": {"superuser": login, "replication": login},

@@ -1,5 +1,6 @@
 """Images that users build on the official ones keep their rows through restores and data copies."""
 
+import json
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -77,7 +78,7 @@ def manager(swarm, tmp_path_factory):
     return swarm[0]
 
 
-def prepare(manager, name, stack):
+def prepare(manager, name, stack, **fields):
     """Return a project that builds the image, and that `skep init` has yet to complete."""
     image = IMAGES[name]
     manager.docker("load", stdin=docker_archive([make_image(image.base)]))
@@ -86,7 +87,7 @@ def prepare(manager, name, stack):
         "environment": {"POSTGRES_PASSWORD": "secret", "MARIADB_ROOT_PASSWORD": "secret"},
         "volumes": [f"rows:{image.path}"],
     }
-    compose = {"name": stack, "services": {"db": db}, "volumes": {"rows": None}}
+    compose = {"name": stack, "services": {"db": db | fields}, "volumes": {"rows": None}}
     return Project(manager, yaml.safe_dump(compose))
 
 
@@ -105,6 +106,17 @@ def test_restore_brings_the_rows_back(manager, name):
         project.run(f"skep volume backup {name}_rows")
 
         check_load(project, name, f"skep volume restore {name}_rows --replace", name)
+
+
+@pytest.mark.parametrize("name", ["redis-settings", "postgres-preload"])
+def test_restore_works_if_the_service_repeats_the_images_command(manager, name):
+    dockerfile = (Path(__file__).parent / "derived" / name / "Dockerfile").read_text()
+    command, stack = json.loads(dockerfile.rpartition("\nCMD ")[2]), f"repeated-{name}"
+    with prepare(manager, name, stack, command=command) as project:
+        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+        project.run(f"skep volume backup {stack}_rows")
+
+        check_load(project, name, f"skep volume restore {stack}_rows --replace", stack)
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -36,8 +36,8 @@ diverge() {
     sql -p 5433 -c "INSERT INTO notes VALUES ('second')"
 }
 kill_member_after() {
-    printf '#!/bin/sh\n/bin/%s "$@"\ncase $* in *dry-run) ;; *) kill -9 $PPID ;; esac' $1 \
-        >/scratch/bin/$1
+    printf '#!/bin/sh\n%s "$@"\ncase $* in *dry-run) ;; *) kill -9 $PPID ;; esac' \
+        /usr/lib/postgresql/$PG_MAJOR/bin/$1 >/scratch/bin/$1
     chmod +x /scratch/bin/$1
 }
 rebuild() {

@@ -128,7 +128,7 @@ def test_standby_that_lost_its_slot_clones_again(group):
 def test_former_primary_that_cannot_rewind_keeps_a_copy_and_clones_again(group):
     former, *others = group.wait_until_whole()
     machine = group.homes[former]
-    group.exec(former, "sh", "-c", "mv /bin/pg_rewind /tmp && ln -s /bin/false /bin/pg_rewind")
+    group.exec(former, "sh", "-c", "ln -sf /bin/false $(command -v pg_rewind)")
     shutil.rmtree(group.find_volume(former, is_state=True) / "diverged", ignore_errors=True)
 
     with freeze(list_pids(machine, b"-m\0patroni")):

@@ -11,14 +11,15 @@ pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(1500)]
 
 # A stopping member runs `pg_ctl -D PGDATA status` just before its release.
 _DIE_AS_STANDBY = """
-mv /bin/pg_ctl /bin/pg_ctl.real
-cat >/bin/pg_ctl <<'END'
+path=$(command -v pg_ctl)
+mv $path $path.real
+cat >$path <<'END'
 #!/bin/sh
-[ "$3" = status ] || exec /bin/pg_ctl.real "$@"
+[ "$3" = status ] || exec pg_ctl.real "$@"
 touch "$2/standby.signal" /var/lib/skep-member/killed
 kill -9 $PPID
 END
-chmod 755 /bin/pg_ctl
+chmod 755 $path
 """
 
 
