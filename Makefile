@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-release test-status test-durations test-changed test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-debian13 test-vm lint type format protos sim sim-raft bench bench-peers bench-swarm bench-footprint bench-overhead bench-restart bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-preview bench-gateway bench-operations bench-data bench-failover bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
+.PHONY: help up cluster down upgrade test test-all test-release test-apps test-status test-durations test-changed test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-debian13 test-vm lint type format protos sim sim-raft bench bench-peers bench-swarm bench-footprint bench-overhead bench-restart bench-logs bench-scale bench-networks bench-paths bench-wireguard bench-rollouts bench-deploy bench-preview bench-gateway bench-operations bench-data bench-failover bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools site-tools docs reference
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -54,14 +54,19 @@ test-environment:
 test: test-environment ## run the unit tests and each feature's main tests; TESTS=... for others
 	@$(RUN_TESTS) $(if $(filter-out tests,$(TESTS)),,--main-tests) $(TESTS)
 
-test-all test-release: TEST_TIMEOUT = 6h
-test-all: test-environment ## run or resume all tests but those of test-release; SHARD=1/4 for a quarter
+test-all test-release test-apps: TEST_TIMEOUT = 6h
+test-all: test-environment ## run or resume all tests but those of test-release and test-apps; SHARD=1/4 for a quarter
 	@$(RUN_TESTS) --suite=all --shard=$(or $(SHARD),1/1) $(TESTS)
 
 test-release: test-environment ## run or resume the tests of packages, booted systems and old manuals; SHARD=1/4
 	@$(RUN_TESTS) --suite=release --shard=$(or $(SHARD),1/1) $(TESTS)
 
-test-status: environment ## say whether test-all has passed on this commit; RELEASE=1 requires test-release too
+test-apps: test-environment ## run or resume a month of ten real applications (root, micromamba); APP=gitea for one
+	@packaging/client_programs.sh mongodb mongosh
+	@$(RUN_TESTS) --suite=apps --shard=$(or $(SHARD),1/1) tests/apps/$(APP)
+	@$(BIN)/python -m tests.apps.report
+
+test-status: environment ## say whether test-all has passed on this commit; RELEASE=1 requires test-release and test-apps too
 	@$(BIN)/python -m tests.suite.full_run status $(if $(RELEASE),--release)
 
 test-durations: environment ## write the recorded times, which balance the shards, to tests/durations.txt
@@ -79,7 +84,7 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 		$(BIN)/pytest $(SPREAD) -m hypothesis $(TESTS)
 
 test-soak: test-environment ## run the tests that take minutes each: Debian 13, a large build, the gateway in an upgrade
-	@packaging/client_programs.sh mysql mariadb mongodb mongosh
+	@packaging/client_programs.sh mysql mongodb mongosh
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
 test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 NETWORK=lan|providers FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...; or PostgreSQL with FAILOVERS=200 or LOAD=40

@@ -228,6 +228,7 @@ nav:
           - reference/upgrades.md
           - reference/upgrade-notes.md
           - reference/formats.md
+          - reference/applications.md
           - reference/compatibility.md
           - reference/docker-files.md
           - reference/limitations.md

@@ -211,3 +211,12 @@ def test_selection_that_cannot_be_recorded_is_refused(tmp_path: Path, flag: str)
     project = Project(tmp_path, a=passing("a"))
 
     assert (project.test(flag).returncode, project.ran) == (pytest.ExitCode.USAGE_ERROR, [])
+
+
+def test_months_of_applications_are_a_suite_and_only_the_lightest_is_in_all() -> None:
+    months = suites.list_files(ROOT, suites.APPS)
+
+    assert len(months) == 10
+    assert set(months) & set(suites.list_files(ROOT, suites.ALL)) == {
+        "tests/apps/pocketbase/test_month.py"
+    }

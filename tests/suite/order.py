@@ -24,6 +24,7 @@ _FAILOVER = "integration/failover"
 # Long files start early, so that the workers finish at about the same time.
 _LONGEST_FIRST = (
     _FAILOVER,
+    "apps/pocketbase",
     "releases",
     "integration/machines",
     "integration/application",

@@ -14,7 +14,7 @@ import pytest
 
 _TESTS = Path(__file__).parents[1]
 # Of these folders, `make test` runs only the tests that the table names.
-_SLOW_FOLDERS = ("integration", "manual", "consensus", "releases")
+_SLOW_FOLDERS = ("integration", "manual", "consensus", "releases", "apps")
 
 
 def read_main_tests() -> dict[str, list[str]]:

@@ -1,4 +1,4 @@
-"""`make test-all` and `make test-release`: long runs that can be resumed, split and added up.
+"""`make test-all`, `test-release` and `test-apps`: long runs that can be resumed and added up.
 
 plugin.py     runs the files that have no result yet, and records each file as it ends
 suites.py     the files and tests of each suite, and their shards

@@ -51,7 +51,7 @@ def store_durations(root: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("action", choices=("status", "durations"))
-    parser.add_argument("--release", action="store_true", help="also require `make test-release`")
+    parser.add_argument("--release", action="store_true", help="also require the other suites")
     args = parser.parse_args()
     try:
         if args.action == "durations":

@@ -63,12 +63,12 @@ class _Selection:
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         # pytest collects a file on the command line in any case.
-        items[:] = [x for x in items if x.path in self._files and _get_suite(x) == self._suite]
+        is_release = self._suite == suites.RELEASE
+        items[:] = [x for x in items if x.path in self._files and _is_release(x) == is_release]
 
 
-def _get_suite(item: pytest.Item) -> str:
-    is_release = item.get_closest_marker("release") and suites.has_release_mark(item.path)
-    return suites.RELEASE if is_release else suites.ALL
+def _is_release(item: pytest.Item) -> bool:
+    return bool(item.get_closest_marker("release")) and suites.has_release_mark(item.path)
 
 
 class _Recorder:

@@ -1,4 +1,4 @@
-"""The files of the two long suites, and their division into shards."""
+"""The files of the long suites, and their division into shards."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-ALL, RELEASE = SUITES = ("all", "release")
+ALL, RELEASE, APPS = SUITES = ("all", "release", "apps")
 DURATIONS = "tests/durations.txt"
+_LIGHTEST_MONTH = "tests/apps/pocketbase/test_month.py"
 # Most files take less, and are not listed.
 _MIN_LISTED_S = 2
 _UNLISTED_S = 0.3
@@ -15,8 +16,14 @@ _UNLISTED_S = 0.3
 
 def list_files(root: Path, suite: str) -> list[str]:
     """Return the files that may have tests of a suite."""
-    paths = sorted(root.glob("tests/**/test_*.py"))
-    return [str(p.relative_to(root)) for p in paths if suite == ALL or has_release_mark(p)]
+    months = {*root.glob("tests/apps/*/test_month.py")}
+    if suite == APPS:
+        paths = months
+    else:
+        paths = {*root.glob("tests/**/test_*.py")} - (months - {root / _LIGHTEST_MONTH})
+    return [
+        str(p.relative_to(root)) for p in sorted(paths) if suite != RELEASE or has_release_mark(p)
+    ]
 
 
 def has_release_mark(path: Path) -> bool:

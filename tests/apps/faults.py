@@ -1,0 +1,52 @@
+"""Skep's known faults. An application names the steps in which it meets each.
+
+Such a step is a strict expected failure. It fails for any other problem, or if the fault is gone.
+"""
+
+import re
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Fault:
+    """`symptom` is a pattern for the start of the problem that judge.py reports."""
+
+    cause: str
+    symptom: str
+
+    def shows_in(self, problem):
+        return re.match(self.symptom, problem, re.DOTALL) is not None
+
+
+DEPENDENCY_IS_OLD_TASK = Fault(
+    "`depends_on` counts the database's old task, which the same deploy is about to stop",
+    r"sound command failed: \$ skep deploy.*_web.*(connection refused|authentication failed)",
+)
+URL_IS_NOT_ROTATED = Fault(
+    "a rotation knows only the clients with the same secret, and none with the password in a URL",
+    r"no write works: (the connections were renewed|`skep secret rotate \w+_db_password)",
+)
+WARNING_IS_UNCHECKED = Fault(
+    "a rotation warns of clients elsewhere, without looking for any",
+    r"false warning: .*get the password from elsewhere",
+)
+HAZARD_FOR_EACH_SECRET = Fault(
+    "a plan guesses for each changed secret that a server has the old value, and does not ask it",
+    r"false warning: Hazard \(credential\): secret .* may still have the old one",
+)
+WRONG_SECRET_STAYS = Fault(
+    "a rotation only pauses at a failing task, also if the last working one has stopped for it",
+    r"no write works: `printf .* skep secret rotate .* has ended with 3",
+)
+CANARY_ROTATION_IS_NOT_COMPARED = Fault(
+    "a rotation during a canary replaces the tasks without comparing them with the old ones",
+    r"no write works: `printf .* skep secret rotate .*: 500 ",
+)
+ROLLBACK_IS_NOT_JUDGED = Fault(
+    "a rollback succeeds once its task is ready, and does not look at the failing requests",
+    r"no write works: `skep rollback` has ended with 0",
+)
+
+PASSWORD_WARNINGS = dict.fromkeys(
+    ("new_password", "new_password_in_canary"), (WARNING_IS_UNCHECKED,)
+)

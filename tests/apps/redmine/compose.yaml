@@ -1,0 +1,29 @@
+name: redmine
+services:
+  web:
+    image: redmine:${VERSION}
+    restart: always
+    environment:
+      REDMINE_DB_MYSQL: db
+      REDMINE_DB_DATABASE_FILE: /run/secrets/db_name
+      REDMINE_DB_PASSWORD_FILE: /run/secrets/db_password
+      SECRET_KEY_BASE_FILE: /run/secrets/secret_key
+    secrets: [db_name, db_password, secret_key]
+    volumes: ["files:/var/lib/redmine/default/files"]
+    x-skep:
+      http: {port: 3000}
+      rollout: {strategy: canary, steps: ["25:pause", 100], bake: 5s}
+  db:
+    image: mariadb:10.11
+    restart: always
+    environment: {MARIADB_ROOT_PASSWORD_FILE: /run/secrets/db_password, MARIADB_DATABASE: redmine}
+    secrets: [db_password]
+    volumes: ["rows:/var/lib/mysql"]
+volumes:
+  rows:
+  files:
+    x-skep: {volume: shared}
+secrets:
+  db_name: {file: secrets/db_name}
+  db_password: {file: secrets/db_password}
+  secret_key: {file: secrets/secret_key}

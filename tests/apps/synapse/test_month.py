@@ -1,0 +1,53 @@
+"""Synapse, a Matrix server. It demands the collation C, keeps uploads, and holds long polls."""
+
+from tests.apps.application import ADMIN_PASSWORD, Application
+from tests.apps.faults import WARNING_IS_UNCHECKED, WRONG_SECRET_STAYS
+from tests.apps.runner import MonthTests
+
+_CLIENT = "/_matrix/client/v3"
+
+
+class Synapse(Application):
+    title, language, versions = "Synapse", "Python", ("1.150.0", "1.167.1")
+    secrets = {
+        "db_password": "{password}",
+        "registration_secret": "first-registration-secret",
+        "signing_key": f"ed25519 a_test {'A' * 43}",
+    }
+    new_secret = ("registration_secret", "second-registration-secret")
+    wrong_secret = ("signing_key", "not a key")
+    faults = {"new_password": (WARNING_IS_UNCHECKED,), "wrong_secret": (WRONG_SECRET_STAYS,)}
+
+    def set_up(self, site, project):
+        project.execute(
+            f"register_new_matrix_user -c /config/homeserver.yaml -a -u alice -p {ADMIN_PASSWORD}"
+        )
+        user = {"type": "m.id.user", "user": "alice"}
+        login = {"type": "m.login.password", "identifier": user, "password": ADMIN_PASSWORD}
+        token = site.post(f"{_CLIENT}/login", login)["access_token"]
+        self.login = {"Authorization": f"Bearer {token}"}
+        self.room = site.post(f"{_CLIENT}/createRoom", {}, self.login)["room_id"]
+
+    def write(self, site, text):
+        headers = self.login | {"Content-Type": "text/plain"}
+        url = site.post("/_matrix/media/v3/upload", text, headers)["content_uri"]
+        message = {"msgtype": "m.file", "body": text, "url": url}
+        path = f"{_CLIENT}/rooms/{self.room}/send/m.room.message/{text}"
+        return site.request("PUT", path, message, self.login)["event_id"]
+
+    def read(self, site, key):
+        url = site.get(f"{_CLIENT}/rooms/{self.room}/event/{key}", self.login)["content"]["url"]
+        path = f"/_matrix/client/v1/media/download/{url.removeprefix('mxc://')}"
+        return site.get(path, self.login)
+
+    def listen(self, site):
+        since = ""
+        while True:
+            answer = site.get(f"{_CLIENT}/sync?timeout=20000{since}", self.login)
+            since = f"&since={answer['next_batch']}"
+            for room in answer.get("rooms", {}).get("join", {}).values():
+                yield from (event["content"].get("body") for event in room["timeline"]["events"])
+
+
+class TestSynapse(MonthTests):
+    application = Synapse()
