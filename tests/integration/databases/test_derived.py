@@ -18,7 +18,7 @@ pytestmark = [needs_hosts, pytest.mark.timeout(400)]
 
 HOSTS = 1
 PSQL = "psql -U postgres -XAtqc"
-MARIADB = "mariadb -u app -pof-app shop -Ne"
+AS_APP = "env MYSQL_PWD=of-app"
 IS_TEMPLATE = "datistemplate AND datname = 'template_places'"
 CREATE = f"""{PSQL} "CREATE TABLE orders AS SELECT 'kept' AS item" """
 
@@ -55,18 +55,22 @@ IMAGES = {
         CREATE,
         f"""{PSQL} "SELECT item FROM orders, pg_database WHERE {IS_TEMPLATE}" """,
     ),
-    "mariadb-views": Derived(
-        "mariadb:10.11",
-        "/var/lib/mysql",
-        f"""{MARIADB} "INSERT INTO orders VALUES ('kept')" """,
-        f"{MARIADB} 'SELECT item FROM shipped'",
-    ),
+    **{
+        f"{client}-views": Derived(
+            f"{client}:{version}",
+            "/var/lib/mysql",
+            f"""{AS_APP} {client} -u app shop -e "INSERT INTO orders VALUES ('kept')" """,
+            f"{AS_APP} {client} -u app shop -Ne 'SELECT item FROM shipped'",
+        )
+        for client, version in (("mariadb", "10.11"), ("mysql", "9"))
+    },
 }
 NAMES = [
     pytest.param("redis-settings", marks=LOAD_READS_ONLY_THE_SPEC),
     pytest.param("postgres-preload", marks=LOAD_READS_ONLY_THE_SPEC),
     "postgres-template",
     "mariadb-views",
+    pytest.param("mysql-views", marks=pytest.mark.soak),
 ]
 
 
@@ -84,7 +88,7 @@ def prepare(manager, name, stack, **fields):
     manager.docker("load", stdin=docker_archive([make_image(image.base)]))
     db = {
         "build": str(Path(__file__).parent / "derived" / name),
-        "environment": {"POSTGRES_PASSWORD": "secret", "MARIADB_ROOT_PASSWORD": "secret"},
+        "environment": {"POSTGRES_PASSWORD": "secret", "MYSQL_ROOT_PASSWORD": "secret"},
         "volumes": [f"rows:{image.path}"],
     }
     compose = {"name": stack, "services": {"db": db | fields}, "volumes": {"rows": None}}
