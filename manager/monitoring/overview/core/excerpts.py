@@ -38,8 +38,10 @@ def select_lines(log: bytes, stderr: bytes, *, has_ended: bool, is_slow: bool = 
     heads = [line[:_SEARCHED_BYTES] for line in lines]
     newest_first = range(len(lines) - 1, -1, -1)
     messages = [index for index in newest_first if not _ACCESS.search(heads[index])]
-    # A frame may name a class such as `ErrorHandler`, and would crowd the error out.
-    texts = [index for index in messages if not is_frame(heads[index].decode(errors="replace"))]
+    # Frames may name classes such as `ErrorHandler`, and would crowd the error out. The first
+    # indented line stays, since some programs print the error's message there.
+    frames = {index for index, head in enumerate(heads) if is_frame(head.decode(errors="replace"))}
+    texts = [index for index in messages if not {index - 1, index} <= frames]
     errors: list[int] = []
     for pattern in (_SLOW, _ERROR) if is_slow else (_ERROR,):
         errors = errors or [index for index in texts if pattern.search(heads[index].lower())]

@@ -37,8 +37,9 @@ def test_crash_shows_its_error_above_a_long_stack_trace():
 
 def test_frames_that_name_errors_do_not_crowd_the_error_out():
     frames = [f"\tat org.example.{name}ErrorHandler.handle(Main.java)" for name in "GHIJKLMN"]
+    error = ["fail: Shop.Orders", "      connection refused"]
 
-    assert select(["ERROR: no database", *frames]) == ["ERROR: no database"]
+    assert select([*error, *frames]) == error
 
 
 def test_slow_responses_prefer_lines_about_slow_operations():
