@@ -9,6 +9,7 @@ from agent.startup.systemd import STOP_MARKER
 from tests.apps.images import push_images
 from tests.apps.site import Site
 from tests.integration.application.machines import Machine, run_machines
+from tests.integration.cluster.hosts import start_all
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry
 from tests.integration.cluster.pebble import Pebble, pebble_at, use_pebble
@@ -105,8 +106,8 @@ class Cluster:
         for machine in self.switched_off:
             machine.network.replace_host(machine.number)
             machine.network.plug(machine.number)
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(Machine.start, self.switched_off))
+        if self.switched_off:
+            start_all(self.switched_off)
         self.switched_off.clear()
 
 

@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import count
 
-from skep.process import linux
+from tests.suite.namespaces import enter_network
 
 _CONNECT_TIMEOUT_S = 1
 _TIMEOUT_S = 30
@@ -95,9 +95,5 @@ def encode_upload(name, filename, content, **fields):
 
 
 def _create_socket(netns):
-    with open("/proc/thread-self/ns/net", "rb") as own, open(netns, "rb") as other:
-        linux.setns(other.fileno(), linux.CLONE_NEWNET)
-        try:
-            return socket.socket()
-        finally:
-            linux.setns(own.fileno(), linux.CLONE_NEWNET)
+    with open(netns, "rb") as namespace, enter_network(namespace.fileno()):
+        return socket.socket()

@@ -66,8 +66,15 @@ def machine_network() -> Iterator[None]:
     if _machine_network is None:
         yield
         return
+    with enter_network(_machine_network):
+        yield
+
+
+@contextmanager
+def enter_network(descriptor: int) -> Iterator[None]:
+    """Put this thread into a network namespace while the block runs."""
     with open(_OWN_NETWORK, "rb") as own_network:
-        linux.setns(_machine_network, linux.CLONE_NEWNET)
+        linux.setns(descriptor, linux.CLONE_NEWNET)
         try:
             yield
         finally:

@@ -1,7 +1,6 @@
-"""Create MongoDB's first user, inside its stand-in, which has no `mongosh`."""
+"""Create MongoDB's first user without `mongosh`."""
 
 import socket
-import sys
 
 _OP_MSG = 2013
 
@@ -29,7 +28,3 @@ def main(name, password):
         server.sendall(_pack(len(message) + 4) + message)
         reply = server.recv(4096)
     assert b"errmsg" not in reply, reply
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])
