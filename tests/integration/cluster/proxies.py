@@ -22,7 +22,11 @@ from tests.integration.cluster.gateway import (
 )
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.services import load_busybox, running_tasks, tasks
+from tests.integration.cluster.services import (
+    load_busybox,
+    running_tasks,
+    wait_until_converged,
+)
 from tests.integration.cluster.swarm import create_swarm
 from tests.manual import shell
 from tests.manual.pages import ROOT
@@ -154,7 +158,7 @@ class RoutedService:
                 for headers in clients
             ]
             yield
-            wait_until(self._is_settled, f"the old tasks of {self.name} to stop", _TIMEOUT_S)
+            wait_until_converged(self.manager, self.name, _TIMEOUT_S)
             # A request that Traefik sends to a stopped task now would fail.
             with closing(self.plain.connect()) as connection:
                 tallies += [connection.count(12, "/", headers) for headers in clients]
@@ -165,12 +169,6 @@ class RoutedService:
     def update(self, *flags: str) -> None:
         """Start an update to version 2."""
         self.manager.docker("service", "update", "-d", "--image=web:2", *flags, self.name)
-
-    def _is_settled(self) -> bool:
-        return all(
-            (task["DesiredState"] == "running") == (task["Status"]["State"] == "running")
-            for task in tasks(self.manager, self.name)
-        )
 
 
 def roll_stop_first(service: RoutedService) -> None:

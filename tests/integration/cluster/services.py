@@ -76,3 +76,18 @@ def wait_for_tasks(manager: Host, name: str, count: int) -> list[dict[str, Any]]
 
     wait_until(has_count, f"{count} tasks of {name}", 40)
     return running
+
+
+def wait_until_converged(manager: Host, name: str, timeout_s: float = 60) -> None:
+    """Wait until the tasks that should run do, and the others have stopped.
+
+    A task's desired state changes before the nodes route differently. It stops only afterwards.
+    """
+
+    def has_converged() -> bool:
+        return all(
+            (task["DesiredState"] == "running") == (task["Status"]["State"] == "running")
+            for task in tasks(manager, name)
+        )
+
+    wait_until(has_converged, f"the tasks of {name} to reach their desired states", timeout_s)

@@ -18,6 +18,7 @@ from tests.integration.cluster.services import (
     remove_services,
     running_tasks,
     wait_for_tasks,
+    wait_until_converged,
 )
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.test_overlay import (
@@ -70,6 +71,7 @@ def update_and_expect_abort(manager: Host, netns: Path, address: str, port: int)
         lambda: {task["ID"] for task in running_tasks(manager, "web")} == before,
         "the old tasks alone",
     )
+    wait_until_converged(manager, "web")
     assert {try_http_get(netns, address, port).strip() for _ in range(20)} == {ALL_INTERFACES}
 
 

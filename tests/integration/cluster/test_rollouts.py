@@ -11,7 +11,12 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.services import create_service, remove_services, wait_for_tasks
+from tests.integration.cluster.services import (
+    create_service,
+    remove_services,
+    wait_for_tasks,
+    wait_until_converged,
+)
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.test_overlay import (
     create_network,
@@ -93,7 +98,8 @@ def test_canary_gets_its_share_and_abort_loses_no_request(swarm: Cluster) -> Non
         outside = count_responses(*mesh, 200)
         canary_only = count_responses(netns, resolve(netns, "web-canary")[0], 80, 5)
         manager.skep("rollout", "abort", "web")
-        wait_until(lambda: len(wait_for_tasks(manager, "web", 4)) == 4, "the old tasks alone")
+        wait_for_tasks(manager, "web", 4)
+        wait_until_converged(manager, "web")
 
     assert stats.lost == []
     for counts in (inside, outside):
@@ -122,7 +128,8 @@ def test_blue_green_switch_and_rollback_lose_no_request(swarm: Cluster) -> None:
         manager.docker("service", "rollback", "-d", "web")
         wait_until(lambda: try_http_get(*mesh).strip() == "old", "the way back")
         after_rollback = count_responses(*mesh, 20)
-        wait_until(lambda: len(wait_for_tasks(manager, "web", 4)) == 4, "the old tasks alone")
+        wait_for_tasks(manager, "web", 4)
+        wait_until_converged(manager, "web")
 
     assert stats.lost == []
     assert preview == {"new": 5}
