@@ -1,3 +1,4 @@
+# The paths and the SSH port are those of the rootless image.
 name: gitea
 services:
   web:

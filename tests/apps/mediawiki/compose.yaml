@@ -4,7 +4,7 @@ x-mediawiki: &mediawiki
   environment: {MW_CONFIG_FILE: /etc/wiki.php}
   configs: [{source: settings, target: /etc/wiki.php}]
   secrets: [db_user, db_password, secret_key]
-  volumes: ["images:/var/lib/mediawiki/images"]
+  volumes: ["images:/var/www/html/images"]
 services:
   web:
     <<: *mediawiki
@@ -61,7 +61,7 @@ configs:
       $$wgMainCacheType = CACHE_ACCEL;
       $$wgJobRunRate = 0;
       $$wgRateLimits = [];
-      $$wgReadOnlyFile = PHP_SAPI === 'cli' ? '/none' : '/var/lib/mediawiki/images/lock';
+      $$wgReadOnlyFile = PHP_SAPI === 'cli' ? '/none' : '/var/www/html/images/lock';
       $$wgPingback = false;
 secrets:
   db_user: {file: secrets/db_user}

@@ -7,7 +7,7 @@ x-netbox: &netbox
     DB_HOST: db
     REDIS_HOST: redis
   secrets: [db_password, secret_key, api_token_pepper]
-  volumes: ["media:/opt/netbox/media"]
+  volumes: ["media:/opt/netbox/netbox/media"]
 services:
   web:
     <<: *netbox

@@ -9,7 +9,7 @@ services:
       REDMINE_DB_PASSWORD_FILE: /run/secrets/db_password
       SECRET_KEY_BASE_FILE: /run/secrets/secret_key
     secrets: [db_name, db_password, secret_key]
-    volumes: ["files:/var/lib/redmine/default/files"]
+    volumes: ["files:/usr/src/redmine/files"]
     x-skep:
       http: {port: 3000}
       rollout: {strategy: canary, steps: ["25:pause", 100], bake: 5s}

@@ -13,7 +13,7 @@ services:
   web:
     <<: *wordpress
     restart: always
-    volumes: ["uploads:/var/lib/wordpress/wp-content/uploads"]
+    volumes: ["uploads:/var/www/html/wp-content/uploads"]
     depends_on:
       migrate: {condition: service_completed_successfully}
     x-skep:

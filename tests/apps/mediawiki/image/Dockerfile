@@ -7,6 +7,7 @@ ARG VERSION
 RUN install-packages "mediawiki=1:$VERSION.*" apache2 libapache2-mod-php php-mysql php-apcu
 RUN ln -sf /dev/stderr /var/log/apache2/error.log && ln -sf /dev/stdout /var/log/apache2/access.log \
     && sed -i 's#/var/www/html#/var/lib/mediawiki#' /etc/apache2/sites-available/000-default.conf \
+    && mv /var/lib/mediawiki/images /var/www/html/ && ln -s /var/www/html/images /var/lib/mediawiki/ \
     && install-packages curl
 COPY --chmod=755 install-or-update.sh /usr/local/bin/install-or-update
 WORKDIR /var/lib/mediawiki

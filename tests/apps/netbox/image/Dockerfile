@@ -9,7 +9,7 @@ RUN install-packages python3 libpq5 curl
 COPY --from=build /opt/netbox /opt/netbox
 COPY configuration.py /opt/netbox/conf/
 COPY --chmod=755 entrypoint.sh /opt/netbox/
-RUN install -d -o 999 /opt/netbox/media
+RUN install -d -o 999 /opt/netbox/netbox/media
 ENV PATH=/opt/netbox/venv/bin:$PATH
 USER 999
 CMD ["/opt/netbox/entrypoint.sh"]

@@ -24,6 +24,7 @@ REDIS = {
     "tasks": {"HOST": os.environ["REDIS_HOST"], "DATABASE": 0},
     "caching": {"HOST": os.environ["REDIS_HOST"], "DATABASE": 1},
 }
+MEDIA_ROOT = "/opt/netbox/netbox/media"
 SECRET_KEY = read_secret("secret_key")
 API_TOKEN_PEPPERS = {1: read_secret("api_token_pepper")}
 # No census, and no check for releases.

@@ -9,13 +9,14 @@ RUN echo 'redmine redmine/current-instances string' | debconf-set-selections \
 WORKDIR /usr/share/redmine
 ENV RAILS_ENV=production RAILS_LOG_TO_STDOUT=1 HOME=/tmp
 COPY database.yml instances/default/config/
-RUN mkdir instances/default/files instances/default/log instances/default/public instances/default/tmp \
-    && mkdir -p tmp && chown -R www-data: /var/lib/redmine tmp \
+RUN mkdir -p /usr/src/redmine/files instances/default/log instances/default/public instances/default/tmp tmp \
+    && ln -sT /usr/src/redmine/files instances/default/files \
+    && chown -R www-data: /usr/src/redmine /var/lib/redmine tmp \
     && sed -i "/gem ['\"]puma/d" Gemfile && echo "gem 'puma'" >>Gemfile && bundle install --local --quiet
 COPY --chmod=755 entrypoint.sh /
 USER www-data
 RUN ! grep -q propshaft Gemfile || SECRET_KEY_BASE=unused bundle exec rake assets:precompile
-VOLUME /var/lib/redmine/default/files
+VOLUME /usr/src/redmine/files
 EXPOSE 3000
 ENTRYPOINT ["/entrypoint.sh"]
 CMD ["bin/rails", "server", "-b", "0.0.0.0"]

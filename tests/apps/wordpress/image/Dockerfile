@@ -8,6 +8,8 @@ RUN install-packages "wordpress=$VERSION*" apache2 libapache2-mod-php php-mysql
 RUN ln -sf /dev/stderr /var/log/apache2/error.log && ln -sf /dev/stdout /var/log/apache2/access.log \
     && sed -i 's#/var/www/html#/usr/share/wordpress\n\tAlias /wp-content /var/lib/wordpress/wp-content#' /etc/apache2/sites-available/000-default.conf \
     && printf '%s\n' '<Directory /var/lib/wordpress/wp-content>' 'Require all granted' '</Directory>' >>/etc/apache2/apache2.conf \
+    && install -d -o www-data /var/www/html/wp-content/uploads && rm -rf /var/lib/wordpress/wp-content/uploads \
+    && ln -s /var/www/html/wp-content/uploads /var/lib/wordpress/wp-content/ \
     && install-packages curl
 COPY config-default.php /etc/wordpress/
 COPY --chmod=755 update-db /usr/local/bin/
