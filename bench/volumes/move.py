@@ -58,7 +58,7 @@ def _query(host: Host, sql: str) -> str:
 
 
 def _find_container(host: Host) -> str:
-    return host.docker("ps", "-q", "--filter=name=db.1.").stdout.strip()
+    return host.docker("ps", "-q", "--filter=name=^db.1.").stdout.strip()
 
 
 def _read_time_s(host: Host, container: str, field: str) -> float:

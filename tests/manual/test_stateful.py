@@ -63,7 +63,7 @@ def read_id(swarm: Cluster, slot: int) -> str:
     host, results = find_host(swarm, "db.1"), []
 
     def has_response() -> bool:
-        container = host.docker("ps", "-q", "--filter", "name=db.1.").stdout.strip() or "none"
+        container = host.docker("ps", "-q", "--filter", "name=^db.1.").stdout.strip() or "none"
         get = ("wget", "-qO-", f"http://db-{slot}/id")
         results.append(host.docker("exec", container, *get, check=False).stdout)
         return bool(results[-1])

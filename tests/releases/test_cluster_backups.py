@@ -29,7 +29,7 @@ SKEP_CLUSTER_KEY=SKEPBACKUP-1-$(openssl rand -base64 32)
 END
 docker secret create backups backups.env
 skep cluster label skep.backup.repository=backups
-docker exec "$(docker ps -q --filter name=db)" sh -c 'echo saved >/data/row'
+docker exec "$(docker ps -q --filter name=^db)" sh -c 'echo saved >/data/row'
 skep volume backup rows
 skep cluster backup --repository
 """

@@ -282,7 +282,7 @@ def run(host: Host, *args: str, stdin: bytes = b"") -> tuple[int, bytes, str]:
 
 def wait_until_only_the_replica_is_left(worker: Host) -> None:
     wait_until(
-        lambda: len(worker.docker("ps", "-aq", "-f", "name=web.").stdout.split()) == 1,
+        lambda: len(worker.docker("ps", "-aq", "-f", "name=^web.").stdout.split()) == 1,
         "the removal of the one-off tasks",
         60,
     )

@@ -99,7 +99,7 @@ def test_stopped_manager_is_named_by_its_own_node(manager: Host) -> None:
 
 def test_stopped_monitor_is_named(swarm: Cluster, manager: Host) -> None:
     worker = swarm[1]
-    container = worker.docker("ps", "-q", "--filter=name=web").stdout.strip()
+    container = worker.docker("ps", "-q", "--filter=name=^web").stdout.strip()
     pid = worker.get(f"/containers/{container}/json")["State"]["Pid"]
     monitor = int(Path(f"/proc/{pid}/stat").read_text().split()[3])
     os.kill(monitor, signal.SIGSTOP)
@@ -137,7 +137,7 @@ def test_forward_chain_drops_a_published_port_by_its_target_port(
 
 def test_paused_task_is_named_with_its_remedy(swarm: Cluster, manager: Host) -> None:
     worker = swarm[1]
-    name = worker.docker("ps", "--format={{.Names}}", "--filter=name=web").stdout.strip()
+    name = worker.docker("ps", "--format={{.Names}}", "--filter=name=^web").stdout.strip()
     worker.docker("pause", name)
     try:
         wait_for_problem(manager, f"task-paused {worker.hostname}: task {name} is paused")
@@ -155,7 +155,7 @@ def test_disconnected_task_is_named_until_it_is_replaced(swarm: Cluster, manager
     wait_for_tasks(manager, "cache", 1)
 
     def get_container() -> str:
-        return worker.docker("ps", "-q", "--filter=name=cache").stdout.strip()
+        return worker.docker("ps", "-q", "--filter=name=^cache").stdout.strip()
 
     worker.docker("network", "disconnect", "back", old := get_container())
     wait_for_problem(manager, "network back: replace it with `docker service update --force cache`")

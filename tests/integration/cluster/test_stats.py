@@ -102,7 +102,7 @@ def test_busy_service_uses_cpu_up_to_its_limit(follower: Host) -> None:
 
 
 def test_task_memory_agrees_with_docker_stats(swarm: Cluster, follower: Host) -> None:
-    container = swarm[2].docker("ps", "-qf", "name=cache").stdout.strip()
+    container = swarm[2].docker("ps", "-qf", "name=^cache").stdout.strip()
 
     def agrees() -> bool:
         shown = swarm[2].docker("stats", "--no-stream", "--format", "{{.MemUsage}}", container)

@@ -222,7 +222,7 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         wait_until(lambda: _rollout(first)[0] == "completed", "the rollout's end", 60)
 
         def has_new_secret() -> bool:
-            ids = first.docker("ps", "-q", "--filter=name=user").stdout.split()
+            ids = first.docker("ps", "-q", "--filter=name=^user").stdout.split()
             reads = (first.docker("exec", i, "cat", "/run/secrets/token", check=False) for i in ids)
             return [read.stdout for read in reads] == ["second"]
 

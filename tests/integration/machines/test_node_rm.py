@@ -53,7 +53,7 @@ def list_nodes(fleet):
 
 
 def find_task_host(fleet):
-    (server,) = (s for s in fleet.servers[:2] if s.docker("ps", "-qf", "name=db"))
+    (server,) = (s for s in fleet.servers[:2] if s.docker("ps", "-qf", "name=^db"))
     return server
 
 
@@ -69,7 +69,7 @@ def test_contexts_manager_leaves_with_its_data_and_its_image(fleet):
     assert "nothing was changed" in refusal
     assert "cannot move rows" in refusal
     node3.docker("service", "update", "-q", "--constraint-rm=node.hostname==node3", "db")
-    rows = node3.docker("exec", node3.docker("ps", "-qf", "name=db"), "cat", "/rows/log")
+    rows = node3.docker("exec", node3.docker("ps", "-qf", "name=^db"), "cat", "/rows/log")
     node3.run("sh", "-c", "echo secret >/etc/skep/backup.key")
 
     output = fleet.run(example("maintain-a-node.md", "rm", {"rm node3\n": "rm node3 --yes\n"}))
@@ -77,7 +77,7 @@ def test_contexts_manager_leaves_with_its_data_and_its_image(fleet):
     assert "two managers are left" in output
     assert list_nodes(fleet) == ["node1", "node2"]
     host = find_task_host(fleet)
-    moved = host.docker("exec", host.docker("ps", "-qf", "name=db"), "cat", "/rows/log")
+    moved = host.docker("exec", host.docker("ps", "-qf", "name=^db"), "cat", "/rows/log")
     assert moved == f"{rows}\nstart"
     assert "kept /etc/skep, which has your backup.key" in output
     assert node3.run("cat", "/etc/skep/backup.key").strip() == "secret"

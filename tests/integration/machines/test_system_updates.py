@@ -334,7 +334,7 @@ def test_backup_leads_back_to_the_previous_release_with_the_volumes_data():
         manager.run(example("upgrades.md", "upgrade-backup"))
         manager.run("apt-get install /root/new.deb")
         manager.unlock()
-        manager.docker("exec", manager.docker("ps", "-qf", "name=web"), "touch", "/data/row")
+        manager.docker("exec", manager.docker("ps", "-qf", "name=shop_web"), "touch", "/data/row")
         daemon = manager.get_daemon_pid()
 
         with manager.undisturbed():
@@ -348,5 +348,5 @@ def test_backup_leads_back_to_the_previous_release_with_the_volumes_data():
 
         wait_until(manager.is_serving, "the restored services", 120)
         assert manager.docker("node", "ls", "--format={{.EngineVersion}}").split()[-1] == "0.5.0"
-        web = manager.docker("ps", "-qf", "name=web")
+        web = manager.docker("ps", "-qf", "name=shop_web")
         assert manager.docker("exec", web, "ls", "/data") == "row"
