@@ -24,6 +24,8 @@ from skep.api.types.logs import LIVE_WATERMARK_NS, LogPosition
 BUFFER_BYTES: Final = 1 << 20
 MAX_BUFFER_BYTES: Final = 64 << 20
 """Beyond this size, lines are released without regard to the watermarks."""
+CHUNK_BYTES: Final = 128 << 10
+"""Lines are released in chunks of about this size. Each layer before a stalled reader keeps one."""
 WINDOW_S: Final = 0.25
 
 
@@ -98,7 +100,7 @@ class LogMerge:
         parts: list[bytes] = []
         positions: dict[str, LogPosition] = {}
         released_bytes = 0
-        while self._heap and self._heap[0][0] <= limit_ns and released_bytes < BUFFER_BYTES:
+        while self._heap and self._heap[0][0] <= limit_ns and released_bytes < CHUNK_BYTES:
             _, _, data, task_id, position = heapq.heappop(self._heap)
             parts.append(data)
             released_bytes += len(data)

@@ -225,9 +225,12 @@ def wait_for_completions(manager: Host, count: int) -> None:
     )
 
 
-def test_stalled_log_readers_and_hung_pulls_block_nothing(swarm: Cluster) -> None:
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_stalled_log_readers_and_hung_pulls_block_nothing(swarm: Cluster, role: str) -> None:
     """Clients stop reading a long log, and a registry accepts a pull but never responds."""
-    manager, *_, loud, other = swarm
+    *managers, loud, other = swarm
+    leader = leader_of(managers)
+    manager = leader if role == "leader" else next(host for host in managers if host is not leader)
     on = "--constraint=node.hostname=={}".format
     create_service(
         manager, "loud", on(loud.hostname), *NO_NETWORK,

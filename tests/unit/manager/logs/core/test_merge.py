@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.logs.core import merge as merge_module
-from manager.logs.core.merge import BUFFER_BYTES, WINDOW_S, LogMerge, Source
+from manager.logs.core.merge import BUFFER_BYTES, CHUNK_BYTES, WINDOW_S, LogMerge, Source
 from skep.api.types.logs import LIVE_WATERMARK_NS, LogPosition
 
 
@@ -78,6 +78,15 @@ def test_full_buffer_ends_the_window() -> None:
     merge.add("a", [(7, bytes(BUFFER_BYTES))], None, 0)
 
     assert len(merge.release(0)[0]) == BUFFER_BYTES
+
+
+def test_backlog_is_released_in_small_chunks() -> None:
+    merge = LogMerge(follow=False)
+    merge.add("t", [(time_ns, bytes(CHUNK_BYTES // 2)) for time_ns in range(5)], None, 0)
+
+    sizes = [len(merge.release(0)[0]) for _ in range(4)]
+
+    assert sizes == [CHUNK_BYTES, CHUNK_BYTES, CHUNK_BYTES // 2, 0]
 
 
 def test_position_covers_only_released_lines() -> None:
