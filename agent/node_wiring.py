@@ -58,7 +58,7 @@ def new_node(
         supervisor=supervisor,
         describe=describe,
         host_networks=host_networks,
-        follow_events=partial(follow_events, manager, publish_event),
+        follow_events=partial(follow_events, manager, daemon.clock, publish_event),
         on_failure=on_failure,
     )
     node: SwarmNode = SwarmNode(env, state)

@@ -8,6 +8,8 @@ import msgspec
 
 from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, ResponseStream
 from skep.api.errors import Internal
+from skep.process.clock import Clock
+from skep.process.times import SECOND_NS
 
 # Called with type, action, id, attributes and owner.
 Publish = Callable[[str, str, str, Mapping[str, str], str], None]
@@ -21,9 +23,11 @@ class _ClusterEvent(msgspec.Struct):
     Owner: str = ""
 
 
-async def follow_events(manager: LocalManagerClient, publish: Publish) -> None:
-    """Republish the local manager's events until the stream ends. Errors: SkepError."""
-    async with manager.send(ManagerRequest(b"GET", b"/cluster/events")) as response:
+async def follow_events(manager: LocalManagerClient, clock: Clock, publish: Publish) -> None:
+    """Republish the local manager's events from now until the stream ends. Errors: SkepError."""
+    # A manager that has just started may read this request only after a later write.
+    target = b"/cluster/events?since=%d.%09d" % divmod(clock.now_ns(), SECOND_NS)
+    async with manager.send(ManagerRequest(b"GET", target)) as response:
         if response.status != 200:
             raise Internal(f"cannot subscribe to the manager's events: status {response.status}")
         async for line in _iter_lines(response):

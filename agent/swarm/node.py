@@ -47,7 +47,7 @@ from skep.process.clock import Clock
 from skep.process.components import Components
 from skep.process.notifier import Notifier
 from skep.process.supervisor import Loops, LoopSupervisor
-from skep.process.tasks import first_error, unwrap_group
+from skep.process.tasks import first_error, unwrap_group, wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -455,7 +455,11 @@ class SwarmNode:
                 await self._env.follow_events()
             except SkepError as error:
                 log.debug("swarm.events_missed", reason=error.message)
-            await self._env.clock.sleep(_EVENTS_RETRY_S)
+            # The pause must not outlast a restart, or the new manager's first events are lost.
+            await wait_first(
+                self._env.clock.sleep(_EVENTS_RETRY_S),
+                self.wait_until(lambda status: status.manager is not ManagerPhase.SERVING),
+            )
 
     async def _build_session_request(self, previous_session_id: str) -> SessionRequest:
         host, _ = split_host_port(self.state.advertise, 0)

@@ -51,19 +51,20 @@ EVENT_TABLES = (
 _BATCH_DELAY_S = 0.02
 
 
-async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
-    """Yield new events as JSON lines. The stream ends if the reader is too slow.
+async def stream_events(env: ManagerEnv, since_ns: int | None = None) -> AsyncIterator[bytes]:
+    """Yield the events since a time, or now, as JSON lines. The stream ends if the reader lags.
 
     An empty first line signals that this manager has caught up with the cluster: from then
     on, no event is missed. The first event after an idle period is sent immediately.
     """
     filters: list[WatchFilter[Any]] = [WatchFilter(table) for table in EVENT_TABLES]
-    with suppress(LaggedBehind), env.store.watch(*filters) as changes:
-        started_ns = env.clock.now_ns()
+    started_ns = env.clock.now_ns() if since_ns is None else since_ns
+    version = None if since_ns is None else env.store.history_start
+    with suppress(LaggedBehind), env.store.watch(*filters, since=version) as changes:
         await _catch_up(env)
-        # A manager that restarts or joins applies old entries, whose events were published before.
+        # The history has older events, and so have the entries that a restarted manager applies.
         backlog = [event for events in iter(changes.poll, []) for event in events]
-        yield b"\n" + _encode(env, [e for e in backlog if e.object.meta.updated_ns >= started_ns])
+        yield b"\n" + _encode(env, [e for e in backlog if e.time_ns >= started_ns])
         while True:
             batch = await anext(changes)
             while pending := changes.poll():

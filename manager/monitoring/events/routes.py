@@ -54,7 +54,13 @@ async def get_event_stream(
     return StreamResponse(ClusterEventStream(env, query).iter_lines(), _MEDIA_TYPE)
 
 
-@router.get("/cluster/events", openapi_extra=describe(ObjectEvent, media_type=_MEDIA_TYPE))
-async def get_events(env: Manager) -> StreamResponse:
+@router.get(
+    "/cluster/events",
+    openapi_extra=describe(
+        ObjectEvent, media_type=_MEDIA_TYPE, query={"since": _PARAMETERS["since"]}
+    ),
+)
+async def get_events(env: Manager, arguments: Query) -> StreamResponse:
     """Stream changes of nodes, services, networks, secrets and configs as JSON lines."""
-    return StreamResponse(stream_events(env), media_type=_MEDIA_TYPE)
+    events = stream_events(env, arguments.timestamp_ns("since"))
+    return StreamResponse(events, media_type=_MEDIA_TYPE)

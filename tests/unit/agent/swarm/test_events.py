@@ -9,9 +9,11 @@ import pytest
 
 from agent.swarm.events import follow_events
 from skep.api.errors import Internal
+from tests.fakes.clock import FakeClock
 from tests.fakes.manager_api import FakeManagerClient, FakeManagerResponse
 
-TARGET = (b"GET", b"/cluster/events")
+NOW_NS = 1_700_000_000_000_000_005
+TARGET = (b"GET", b"/cluster/events?since=1700000000.000000005")
 
 
 class ChunkedResponse(FakeManagerResponse):
@@ -30,7 +32,7 @@ async def test_events_are_published_across_chunk_boundaries() -> None:
     def publish(kind: str, action: str, actor: str, attributes: Mapping[str, str], _: str) -> None:
         events.append((kind, action, actor, attributes))
 
-    await follow_events(manager, publish)
+    await follow_events(manager, FakeClock(NOW_NS), publish)
 
     assert [("node", "update", str(number), {"name": "a"}) for number in (1, 2)] == events
 
@@ -39,4 +41,4 @@ async def test_error_status_raises() -> None:
     manager = FakeManagerClient({TARGET: FakeManagerResponse(503)})
 
     with pytest.raises(Internal):
-        await follow_events(manager, lambda *_: None)
+        await follow_events(manager, FakeClock(NOW_NS), lambda *_: None)

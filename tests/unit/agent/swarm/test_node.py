@@ -45,7 +45,7 @@ class NodeHarness:
         state: SavedNodeState,
         certificates: FakeCertificates,
         *outcomes: ManagerReady | ManagerFailed,
-        change_hooks=list,
+        **options,
     ) -> None:
         self.certificates = certificates
         self.file = FakeNodeFile()
@@ -60,13 +60,13 @@ class NodeHarness:
             clock=self.clock,
             replica=self.access,
             set_trust_policy=self._set_trust_policy,
-            change_hooks=change_hooks,
             file=self.file,
             certificates=certificates,
             launcher=self.launcher,
             connector=FakeConnector({REMOTE: self.leader, "127.0.0.1:2377": self.leader}),
             describe=self._describe,
             on_failure=self.failures.append,
+            **options,
         )
 
     async def _set_trust_policy(self, document: bytes) -> bool:
@@ -380,3 +380,26 @@ async def test_full_disk_keeps_the_session_and_roots_and_policies_are_saved_late
     assert (harness.certificates.saved_roots, harness.saved_trust_policy) == (b"roots", b"{}")
     assert [*await records.load("access")] == [POLICY_KEY]
     assert len(harness.leader.registrations) == 1
+
+
+async def test_events_of_a_restarted_manager_are_followed_at_once() -> None:
+    streams = []
+
+    async def follow_events():
+        streams.append(manager := harness.launcher.launched[-1][1])
+        await manager.wait_exit()
+        raise Unavailable("the connection was closed")
+
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=MANAGER), follow_events=follow_events)
+    harness.file.has_log = True
+    harness.leader.messages.put_nowait(session_message(role=MANAGER))
+
+    async with harness.running(ResumeSwarm()):
+        await step_until(lambda: streams)
+        streams[0].exit(1)
+        await run_ready_tasks()
+        harness.clock.advance(0.2)  # the manager's back-off
+        await harness.manager_phase(ManagerPhase.SERVING)
+        await run_ready_tasks()
+
+        assert len(streams) == 2

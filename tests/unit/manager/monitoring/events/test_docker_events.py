@@ -40,3 +40,17 @@ async def test_restarted_manager_publishes_only_changes_made_since_its_start() -
         lines = (await first).split(b"\n")
 
     assert [msgspec.json.decode(line)["Attributes"] for line in lines if line] == [{"name": "new"}]
+
+
+async def test_change_between_the_given_time_and_the_request_is_published() -> None:
+    async with small_cluster() as cluster:
+        await create_object(cluster.env, SECRET, SecretSpec(Name="old", Data=b"x"))
+        cluster.now_ns = since_ns = NOW_NS + _MINUTE_NS
+        await create_object(cluster.env, SECRET, SecretSpec(Name="new", Data=b"x"))
+        clock = FakeClock(since_ns + _MINUTE_NS)
+        env = SimpleNamespace(store=cluster.env.store, leadership=cluster.log, clock=clock)
+
+        async with aclosing(stream_events(env, since_ns)) as stream:
+            lines = (await anext(stream)).split()
+
+    assert [msgspec.json.decode(line)["Attributes"] for line in lines] == [{"name": "new"}]
