@@ -10,9 +10,15 @@ services:
       SECRET_KEY_BASE_FILE: /run/secrets/secret_key
     secrets: [db_name, db_password, secret_key]
     volumes: ["files:/usr/src/redmine/files"]
+    healthcheck:
+      # `skep init` asks for it. Without one, a start of over 30 s gets traffic too early.
+      test: [CMD, ruby, -ropen-uri, -e, 'URI.open("http://localhost:3000/robots.txt")']
+      start_period: 5m
+      interval: 10s
     x-skep:
       http: {port: 3000}
       rollout: {strategy: canary, steps: ["25:pause", 100], bake: 5s}
+      backup: {trial-start: false}  # without `depends_on`, Skep cannot know that it needs `db`
   db:
     image: mariadb:10.11
     restart: always

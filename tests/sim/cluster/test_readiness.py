@@ -7,6 +7,7 @@ import pytest
 
 from skep.api.types.readiness import TcpListener
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from tests.apps.faults import CANARY_ROTATION_IS_NOT_COMPARED
 from tests.sim.cluster import faults
 from tests.sim.cluster.engine import CRASHING
 from tests.sim.cluster.harness import simulated
@@ -397,3 +398,36 @@ async def test_first_deploy_with_a_short_monitor_waits_for_the_report_on_ports(c
 
     assert status["Revision"]["State"] == "deployed"
     assert not status["Services"][0].get("Unproven")
+
+
+@pytest.mark.slow
+@pytest.mark.xfail(
+    reason="without a baseline, a task counts as ready after 30 s, even if it does not listen",
+    raises=AssertionError,
+    strict=True,
+)
+@simulated(managers=1)
+async def test_first_deploy_waits_for_a_slow_start(cluster):
+    await deploy(cluster, labels={"skep.http.port": "8000"}, OPENS_AFTER=50)
+
+    assert is_served(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.xfail(reason=CANARY_ROTATION_IS_NOT_COMPARED.cause, raises=AssertionError, strict=True)
+@simulated(managers=1)
+async def test_rotation_during_a_canary_waits_for_a_slow_start(cluster):
+    secret = await cluster.request("POST", "/secrets/create", {"Name": "key", "Data": b"1"})
+    file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o400}
+    container = {"Secrets": [{"SecretID": secret["ID"], "SecretName": "key", "File": file}]}
+    labels = CANARY | {"skep.rollout.steps": "50:pause,100"}
+    web = {"labels": labels, "container": container, "OPENS_AFTER": 50}
+    await deploy(cluster, **web)
+    await asyncio.sleep(30)
+    deploying = asyncio.create_task(deploy(cluster, **web, VERSION=2))
+    await asyncio.sleep(70)
+
+    async with without_outage(cluster):
+        await cluster.request("POST", "/secrets/key/rotate", {"Data": b"2"})
+        await asyncio.sleep(150)
+        deploying.cancel()
