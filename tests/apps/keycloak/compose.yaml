@@ -13,7 +13,7 @@ services:
       KC_BOOTSTRAP_ADMIN_CLIENT_ID: admin
     secrets: [db_user, db_password, admin_secret]
     healthcheck:
-      # An unhealthy task is replaced, and /health/ready also fails while two versions run.
+      # An unhealthy task is replaced, and /health/ready fails while two minor versions run.
       test: curl -fsS http://localhost:9000/health/live
       start_period: 5m
       interval: 10s
