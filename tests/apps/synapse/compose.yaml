@@ -35,6 +35,7 @@ configs:
       registration_shared_secret_path: /run/secrets/registration_secret
       signing_key_path: /run/secrets/signing_key
       rc_message: {per_second: 100, burst_count: 1000}
+      caches: {sync_response_cache_duration: 0}  # the cache also keeps errors
       report_stats: false
       trusted_key_servers: []
 secrets:

@@ -29,15 +29,20 @@ class Synapse(Application):
         self.room = site.post(f"{_CLIENT}/createRoom", {}, self.login)["room_id"]
 
     def write(self, site, text):
-        headers = self.login | {"Content-Type": "text/plain"}
-        url = site.post("/_matrix/media/v3/upload", text, headers)["content_uri"]
-        message = {"msgtype": "m.file", "body": text, "url": url}
+        message = {"msgtype": "m.text", "body": text}
+        # Every tenth message has a file. Skep refuses to copy files that never rest to a preview.
+        if text.endswith("1"):
+            headers = self.login | {"Content-Type": "text/plain"}
+            url = site.post("/_matrix/media/v3/upload", text, headers)["content_uri"]
+            message |= {"msgtype": "m.file", "url": url}
         path = f"{_CLIENT}/rooms/{self.room}/send/m.room.message/{text}"
         return site.request("PUT", path, message, self.login)["event_id"]
 
     def read(self, site, key):
-        url = site.get(f"{_CLIENT}/rooms/{self.room}/event/{key}", self.login)["content"]["url"]
-        path = f"/_matrix/client/v1/media/download/{url.removeprefix('mxc://')}"
+        message = site.get(f"{_CLIENT}/rooms/{self.room}/event/{key}", self.login)["content"]
+        if message["msgtype"] == "m.text":
+            return message["body"]
+        path = f"/_matrix/client/v1/media/download/{message['url'].removeprefix('mxc://')}"
         return site.get(path, self.login)
 
     def listen(self, site):
