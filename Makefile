@@ -61,6 +61,8 @@ test-all: test-environment ## run or resume all tests but those of test-release 
 test-release: test-environment ## run or resume the tests of packages, booted systems and old manuals; SHARD=1/4
 	@$(RUN_TESTS) --suite=release --shard=$(or $(SHARD),1/1) $(TESTS)
 
+# One month for each core: applications compute, and four on two cores starve each other.
+test-apps: WORKERS = 2
 test-apps: test-environment ## run or resume a month of ten real applications (root, micromamba); APP=gitea for one
 	@packaging/client_programs.sh mongodb mongosh
 	@$(RUN_TESTS) --suite=apps --shard=$(or $(SHARD),1/1) tests/apps/$(APP)
