@@ -428,6 +428,11 @@ async def test_rotation_during_a_canary_waits_for_a_slow_start(cluster):
     await asyncio.sleep(70)
 
     async with without_outage(cluster):
+        rollout = await cluster.request("GET", "/services/site_web/rollout")
         await cluster.request("POST", "/secrets/key/rotate", {"Data": b"2"})
         await asyncio.sleep(150)
+        rotation = await cluster.request("GET", "/secrets/key/rotation")
         deploying.cancel()
+        states = rollout["State"], rotation["Services"][0]["State"]
+        if states != ("paused", "done"):  # not an assertion, which counts as the expected failure
+            pytest.fail(f"the canary and the rotation are {states}")
