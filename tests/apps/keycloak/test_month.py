@@ -8,7 +8,7 @@ _USERS = "/admin/realms/master/users"
 
 
 class Keycloak(Application):
-    title, language, versions = "Keycloak", "Java", ("26.4.5", "26.4.7")
+    title, language, versions = "Keycloak", "Java", ("26.5.0", "26.5.6")
     secrets = {"db_user": "keycloak", "db_password": "{password}", "admin_secret": ADMIN_PASSWORD}
     new_secret = ("admin_secret", "a-secret-that-only-a-first-start-stores")
     wrong_secret = ("db_user", "mistyped")
