@@ -278,6 +278,11 @@ _FOURTH: Sequence[Step] = (
 _IN_BLOG = {"skep rollback": "skep rollback --stack blog"}
 _FIND_COPY = "copy=$(api /cluster/volumes | grep -o 'store_rows.replaced-[0-9a-z]*' | head -1)"
 _KILL = "\n    stop_signal: SIGKILL"
+# A canary's steps wait for requests, and a slow machine outlasts those of the example.
+_VISITORS = """
+    while sleep 0.1; do curl -s --rate 20/s "http://$MANAGER:8080/?[1-20]"; done >/dev/null 2>&1 &
+    trap "kill $!" EXIT
+"""
 # The guides for deploys, rollouts, secrets, jobs and backups.
 _FIFTH: Sequence[Step] = (
     Step(("deploy-a-stack.md", 5), {"replicas: 3": "replicas: 1"}, file="blog.yml"),
@@ -298,11 +303,16 @@ _FIFTH: Sequence[Step] = (
         {"10:1m": "10:1s", "replicas: 4": "replicas: 2", "bake: 2m": "bake: 1s"},
         file="compose.yaml",
     ),
-    Step(("canary.md", 2), {"10.199.0.11": "'$MANAGER'", "20000": "600"}, output="none"),
+    Step(
+        ("canary.md", 2),
+        {"10.199.0.11": "'$MANAGER'", "20000": "600"},
+        output="none",
+        setup=_VISITORS,
+    ),
     Step("skep rollout status --format '{{.State}} {{.Step}} {{.Share}}' site_web"),
-    Step(("canary.md", 3), output="none"),
-    Step(("canary.md", 4), output="none"),
-    Step(("canary.md", 5), output="none"),
+    Step(("canary.md", 3), output="none", setup=_VISITORS),
+    Step(("canary.md", 4), output="none", setup=_VISITORS),
+    Step(("canary.md", 5), output="none", setup=_VISITORS),
     Step("docker service ls --format '{{.Name}} {{.Image}}'"),
     REMOVE_SERVICES,
     Step(("use-secrets.md", 2), {"sleep 1000": f"sleep 1000{_KILL}"}, file="env.yml"),
