@@ -100,7 +100,10 @@ def undisturbed(fleet):
         yield
     assert [stats.lost for stats in loads] == [[]] * len(loads)
     for server, caller in callers.items():
-        assert set(server.docker("logs", caller).splitlines()) == {"hello"}
+        lines = server.docker("logs", "--timestamps", caller).splitlines()
+        failures = [line for line in lines if line.partition(" ")[2] != "hello"]
+        assert lines
+        assert not failures, "\n".join([*failures, server.run("journalctl", "-u", "skep")])
     assert list_processes(fleet) == processes
 
 
