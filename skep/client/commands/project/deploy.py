@@ -18,10 +18,10 @@ from skep.client.commands.project.lookup import (
     suggest_daily_verbs,
 )
 from skep.client.commands.stacks import deploy
-from skep.client.commands.stacks.comment import with_comment
 from skep.client.connection.api_client import ApiClient, api_path, share_connection
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.core.project import ProjectOutline
+from skep.client.deploy.comment import with_comment
 
 
 def _add_arguments(long_form: Command, parser: argparse.ArgumentParser) -> None:

@@ -21,9 +21,9 @@ from skep.client.command import Command
 from skep.client.commands.project.rollouts import fetch_rollouts
 from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.stacks import deploy
-from skep.client.commands.stacks.watch import WAIT_HELP, watch_deploy
 from skep.client.connection.api_client import ApiClient, api_path, connect
 from skep.client.connection.objects import fetch_if_allowed
+from skep.client.deploy.follow import WAIT_HELP, watch_deploy
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import print_object
 from skep.client.output.progress import Progress

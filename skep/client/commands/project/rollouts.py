@@ -13,9 +13,9 @@ from skep.client.command import Command, UsageError
 from skep.client.commands.project.lookup import require_service
 from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.rollouts.watch import watch_rollout
-from skep.client.commands.stacks.watch import add_stable_flag, watch_deploy
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.core.promotion import check_new_tasks, select_promotions
+from skep.client.deploy.follow import add_stable_flag, watch_deploy
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.waiting import add_detach_flag, add_timeout_flag

@@ -34,29 +34,12 @@ from skep.api.types.stacks import (
 )
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.lookup import in_environment
-from skep.client.commands.stacks.comment import with_comment
-from skep.client.commands.stacks.environment_status import fetch_deployed_stack, format_environment
-from skep.client.commands.stacks.format import (
-    format_changes,
-    format_phases,
-    format_plan,
-    format_rollback_plan,
-    list_stopped_services,
-)
-from skep.client.commands.stacks.hazards import (
-    add_accept_flag,
-    report_stops,
-    report_unenforced,
-    send_confirmed,
-)
 from skep.client.commands.stacks.hotfix import (
     apply_hotfix_flags,
     downgrade_busy_error,
     send_when_idle,
 )
 from skep.client.commands.stacks.notes import add_message_flag
-from skep.client.commands.stacks.plan_notes import report_notes
-from skep.client.commands.stacks.request import add_spec_arguments, build_request
 from skep.client.commands.stacks.secrets import (
     add_secret_flags,
     add_show_values_flag,
@@ -66,16 +49,33 @@ from skep.client.commands.stacks.secrets import (
     require_keep_secrets_support,
 )
 from skep.client.commands.stacks.show import add_stack_argument
-from skep.client.commands.stacks.watch import (
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from skep.client.connection.node import (
+    require_flag_support,
+    require_level_support,
+)
+from skep.client.deploy.comment import with_comment
+from skep.client.deploy.environment_status import fetch_deployed_stack, format_environment
+from skep.client.deploy.follow import (
     WAIT_HELP,
     add_stable_flag,
     add_wait_flags,
     watch_deploy,
 )
-from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.connection.node import (
-    require_flag_support,
-    require_level_support,
+from skep.client.deploy.format import (
+    format_changes,
+    format_phases,
+    format_plan,
+    format_rollback_plan,
+    list_stopped_services,
+)
+from skep.client.deploy.report import report_notes
+from skep.client.deploy.request import add_spec_arguments, build_request
+from skep.client.deploy.send import (
+    add_accept_flag,
+    report_stops,
+    report_unenforced,
+    send_confirmed,
 )
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
@@ -84,8 +84,8 @@ from skep.client.output.terminal import print_error, print_lines, print_warnings
 from skep.client.waiting import is_transient, parse_seconds
 
 if TYPE_CHECKING:
-    from skep.client.commands.stacks.promotion import Promotion
     from skep.client.compose.load import LoadedStack
+    from skep.client.deploy.promotion import Promotion
 
 _FLAGS_SINCE_0_4 = ("message", "commit", "replace", "skip_canary", "now")
 
@@ -175,7 +175,7 @@ def _deploy(args: argparse.Namespace) -> int:
     request = apply_hotfix_flags(replace(request, Message=args.message), args)
     args.comment.record_request(api, request, loaded.private)
     if builds is not None:
-        from skep.client.commands.stacks.builds import build_images, check_plan  # noqa: PLC0415 - slow to import
+        from skep.client.deploy.builds import build_images, check_plan  # noqa: PLC0415 - slow to import
 
         if promotion is not None and promotion.copies:
             check_plan(api, args, request, builds)

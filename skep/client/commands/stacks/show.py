@@ -17,20 +17,20 @@ from skep.api.types.stacks import (
     WatchState,
 )
 from skep.client.command import Command, UsageError
-from skep.client.commands.stacks.environment_status import (
+from skep.client.commands.stacks.notes import format_note_cells, format_notes
+from skep.client.connection.api_client import api_path, connect
+from skep.client.deploy.environment_status import (
     ENVIRONMENT_HEADINGS,
     format_environment,
     format_environment_cells,
 )
-from skep.client.commands.stacks.format import format_result, format_service_state
-from skep.client.commands.stacks.notes import format_note_cells, format_notes
-from skep.client.commands.stacks.watch import (
+from skep.client.deploy.follow import (
     WAIT_HELP,
     add_stable_flag,
     add_wait_flags,
     watch_deploy,
 )
-from skep.client.connection.api_client import api_path, connect
+from skep.client.deploy.format import format_result, format_service_state
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
 from skep.client.output.hints import format_hints

@@ -11,7 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from skep.client import waiting
-from skep.client.commands.stacks import watch
+from skep.client.deploy import follow
 from tests.fakes.scripted_daemon import ScriptedDaemon
 from tests.unit.manager.stacks.harness import Shop
 from tests.unit.skep.client.commands.project.harness import ManagerRoutes, Project
@@ -32,7 +32,7 @@ def shop(scripted_daemon: ScriptedDaemon, monkeypatch: pytest.MonkeyPatch) -> It
         scripted_daemon.responses["/version"] = {"Version": "0.5.0"}  # a route of the daemon
         clock = SimpleNamespace(monotonic=cluster.clock.time, sleep=lambda _: cluster.wait(3))
         monkeypatch.setattr(waiting, "time", clock)
-        monkeypatch.setattr(watch, "time", clock)
+        monkeypatch.setattr(follow, "time", clock)
         yield cluster
 
 

@@ -23,21 +23,16 @@ from skep.client.commands.project.environments import (
     check_stack_owner,
     find_data_source,
 )
-from skep.client.commands.stacks.comment import add_markdown_flag
 from skep.client.commands.stacks.files import (
     add_defaults_flag,
     add_file_arguments,
     fetch_settings,
     load_from_arguments,
 )
-from skep.client.commands.stacks.hazards import (
-    add_accept_flag,
-)
 from skep.client.commands.stacks.hotfix import (
     add_hotfix_flags,
 )
 from skep.client.commands.stacks.notes import add_commit_flag, with_commit
-from skep.client.commands.stacks.plan_notes import add_all_notes_flag, shows_notes
 from skep.client.commands.stacks.secrets import (
     add_secret_flags,
     add_show_values_flag,
@@ -48,12 +43,17 @@ from skep.client.connection.node import (
     require_level_support,
 )
 from skep.client.credentials import find_registry_auth
+from skep.client.deploy.comment import add_markdown_flag
+from skep.client.deploy.report import add_all_notes_flag, shows_notes
+from skep.client.deploy.send import (
+    add_accept_flag,
+)
 from skep.client.output.terminal import print_error, print_lines, print_warning
 
 if TYPE_CHECKING:
-    from skep.client.commands.stacks.builds import StackBuilds
-    from skep.client.commands.stacks.promotion import Promotion
     from skep.client.compose.load import LoadedStack
+    from skep.client.deploy.builds import StackBuilds
+    from skep.client.deploy.promotion import Promotion
 
 
 def add_spec_arguments(parser: argparse.ArgumentParser) -> None:
@@ -114,8 +114,8 @@ def build_request(
     api: ApiClient, args: argparse.Namespace
 ) -> tuple[StackDeployRequest, LoadedStack, StackBuilds | None, Promotion | None]:
     """Load the compose files; return the request, the loaded stack, and the images' origin."""
-    from skep.client.commands.stacks.images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
     from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - also slow
+    from skep.client.deploy.images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
 
     if args.build is False and (args.pull or args.no_cache):
         raise UsageError("--pull and --no-cache are for builds, so --no-build excludes them")
@@ -138,8 +138,8 @@ def build_request(
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
     lookup, builds, promotion, built = ImageLookup(api, auth), None, None, []
     if loaded.builds or args.promote_from is not None:
-        from skep.client.commands.stacks.builds import plan_builds, with_services  # noqa: PLC0415 - also slow
-        from skep.client.commands.stacks.promotion import plan_promotion  # noqa: PLC0415 - also slow
+        from skep.client.deploy.builds import plan_builds, with_services  # noqa: PLC0415 - also slow
+        from skep.client.deploy.promotion import plan_promotion  # noqa: PLC0415 - also slow
 
         if args.promote_from is None:
             builds = plan_builds(api, args, stack, loaded.builds, lookup, settings.Defaults)

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from skep.api.types.hazards import Hazard, describe_stop
-from skep.client.commands.stacks import hazards
+from skep.client.deploy import send
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 
 HAZARD = Hazard(Kind="data", Object="service db", Message="m", Remedy="r").as_blocking("pg")
@@ -27,7 +27,7 @@ def test_script_gets_the_flag_and_no_question(capsys) -> None:
 
 @pytest.mark.parametrize(("answer", "later", "exit_code"), [("y", [STARTED], 0), ("", [], 1)])
 def test_request_is_sent_again_only_after_a_yes(monkeypatch, answer, later, exit_code) -> None:
-    monkeypatch.setattr(hazards, "_has_user", lambda: True)
+    monkeypatch.setattr(send, "_has_user", lambda: True)
     monkeypatch.setattr("sys.stdin", io.StringIO(answer))
 
     assert (

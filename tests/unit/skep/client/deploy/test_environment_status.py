@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from skep.client.main import main
-from tests.unit.skep.client.commands.stacks.test_deploy import daemon
+from tests.unit.skep.client.deploy.test_flow import daemon
 
 __all__ = ["daemon"]
 

@@ -36,13 +36,13 @@ from skep.client.builds.plan import (
     pin_service,
     with_flags,
 )
-from skep.client.commands.stacks.hazards import confirm_hazards
 from skep.client.commands.stacks.hotfix import downgrade_busy_error
-from skep.client.commands.stacks.images import ImageLookup
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild, with_unused_secret_files
 from skep.client.compose.core.report import ComposeError
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.node import is_change_disabled
+from skep.client.deploy.images import ImageLookup
+from skep.client.deploy.send import confirm_hazards
 from skep.client.output.terminal import print_warnings
 
 

@@ -19,13 +19,13 @@ from skep.client.builds.plan import BuildGroup, fetch_build_plans, get_reference
 from skep.client.builds.promoted_members import MemberPlanner
 from skep.client.command import UsageError
 from skep.client.commands.project.environments import find_environments, select_environment
-from skep.client.commands.stacks.builds import StackBuilds
 from skep.client.commands.stacks.notes import with_commit
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.node import require_level_support
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.connection.resolve import choose_context, resolve_endpoint
+from skep.client.deploy.builds import StackBuilds
 from skep.client.output.terminal import print_warning, print_warnings
 
 

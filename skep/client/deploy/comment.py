@@ -29,10 +29,10 @@ from skep.api.types.stacks import (
     StackPlan,
     StackStatus,
 )
-from skep.client.commands.stacks.environment_status import fetch_deployed_stack
-from skep.client.commands.stacks.format import format_changes, format_plan, list_stopped_services
 from skep.client.compose.core.private_values import PrivateValues, contains_any, hide_values
 from skep.client.connection.api_client import ApiClient, api_path
+from skep.client.deploy.environment_status import fetch_deployed_stack
+from skep.client.deploy.format import format_changes, format_plan, list_stopped_services
 from skep.client.exit_codes import ExitCode
 from skep.client.output.markdown import format_code, format_code_block, format_link
 from skep.client.times import format_time

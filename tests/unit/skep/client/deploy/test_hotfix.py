@@ -13,7 +13,7 @@ from skep.client import waiting
 from skep.client.commands.stacks import deploy as stack_deploy
 from skep.client.compose.load import LoadedStack
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
-from tests.unit.skep.client.commands.stacks.test_watch import status
+from tests.unit.skep.client.deploy.test_follow import status
 
 RUNNING = StackRevision(id="shop.2", stack="shop", number=2)
 BUSY = (409, {"message": DeployInProgress(RUNNING).message})

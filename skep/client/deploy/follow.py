@@ -23,11 +23,11 @@ from skep.api.types.stacks import (
     StackStatus,
     WatchState,
 )
-from skep.client.commands.stacks.environment_status import format_environment
-from skep.client.commands.stacks.format import format_result, format_service_state, format_state
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.node import fetch_compatibility_level
 from skep.client.core.deploy_progress import DeployTracker
+from skep.client.deploy.environment_status import format_environment
+from skep.client.deploy.format import format_result, format_service_state, format_state
 from skep.client.exit_codes import ExitCode
 from skep.client.output.deploy_table import format_deploy_table
 from skep.client.output.hints import format_hints

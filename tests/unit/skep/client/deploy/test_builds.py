@@ -8,10 +8,10 @@ import pytest
 
 from skep.api.types.stack_builds import DeployedBuild, PlannedBuild
 from skep.api.types.stacks import StackDefaults
-from skep.client.commands.stacks.builds import plan_builds
-from skep.client.commands.stacks.images import ImageLookup
 from skep.client.connection.api_client import ApiClient
 from skep.client.core.endpoint import parse_endpoint
+from skep.client.deploy.builds import plan_builds
+from skep.client.deploy.images import ImageLookup
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 from tests.unit.skep.client.compose.conftest import Folder
 

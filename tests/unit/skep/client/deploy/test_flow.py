@@ -8,7 +8,7 @@ import pytest
 
 from skep.client.main import main
 from tests.fakes.scripted_daemon import ScriptedDaemon
-from tests.unit.skep.client.commands.stacks.test_watch import status
+from tests.unit.skep.client.deploy.test_follow import status
 
 DEPLOY = ["stack", "deploy", "--resolve-image=never", "--quiet", "shop"]
 COMPOSE_FILE = """

@@ -6,10 +6,10 @@ import pytest
 
 from skep.client.core.environments import derive_slug
 from skep.client.main import main
-from tests.unit.skep.client.commands.stacks.test_deploy import daemon
-from tests.unit.skep.client.commands.stacks.test_environment_status import ENVIRONMENT
-from tests.unit.skep.client.commands.stacks.test_plan_notes import PLAN
-from tests.unit.skep.client.commands.stacks.test_watch import status
+from tests.unit.skep.client.deploy.test_environment_status import ENVIRONMENT
+from tests.unit.skep.client.deploy.test_flow import daemon
+from tests.unit.skep.client.deploy.test_follow import status
+from tests.unit.skep.client.deploy.test_report import PLAN
 from tests.unit.skep.client.output.test_markdown import PARSER
 
 __all__ = ["daemon"]

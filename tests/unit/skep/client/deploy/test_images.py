@@ -5,7 +5,7 @@ import pytest
 from skep.api.errors import NotFound
 from skep.api.types.services import Service
 from skep.api.types.stacks import IMAGE_LABEL
-from skep.client.commands.stacks.images import ImageLookup, pin_images
+from skep.client.deploy.images import ImageLookup, pin_images
 from tests.unit.manager.stacks.harness import service, stack
 
 IMAGE = "registry.test/app:1"

@@ -1,0 +1,1 @@
+"""Plan, deploy and roll back a stack."""
