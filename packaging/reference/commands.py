@@ -11,7 +11,7 @@ from reference.markdown import escape, format_block, format_table
 from skep.client.command_line import CommandParser
 from skep.client.command_table import SECTIONS, Entry, list_children, load_command
 from skep.client.connection.flags import VALUE_FLAGS, describe_connection_flags
-from skep.client.help import describe_argument, format_term, format_usage
+from skep.client.help_layout import describe_argument, format_term, format_usage
 
 _INTRODUCTION = """\
 # Commands
@@ -51,7 +51,10 @@ def _format_command(entry: Entry) -> list[str]:
     if entry.name == "manager":  # it passes its arguments on to the manager's own parser
         command = replace(command, add_arguments=add_manager_flags)
     parser = CommandParser(entry, command)
-    parts = [format_block([format_usage(parser)]), f"{escape(command.description)}\n"]
+    parts = [
+        format_block([format_usage(parser.prog, parser.arguments)]),
+        f"{escape(command.description)}\n",
+    ]
     shared_flags = {"--help", *(VALUE_FLAGS if command.has_connection_flags else ())}
     actions = [a for a in parser.arguments if shared_flags.isdisjoint(a.option_strings)]
     if entry.name == "daemon":

@@ -16,7 +16,7 @@ from agent.startup.options import DaemonOptions, ProxyOptions
 from reference.markdown import format_table
 from skep.client.command_line import CommandParser
 from skep.client.command_table import ENTRIES
-from skep.client.help import format_term
+from skep.client.help_layout import format_term
 
 _INTRODUCTION = """\
 # Daemon options

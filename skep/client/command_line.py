@@ -29,7 +29,7 @@ class CommandParser(argparse.ArgumentParser):
         super().__init__(prog=f"skep {entry.name}", add_help=False, formatter_class=formatter)
         self.command = command
         self._name = entry.name
-        self.set_defaults(prog=self.prog)
+        self.set_defaults(prog=self.prog, quiet=False, format="")
         command.add_arguments(self)
         self.add_argument("-h", "--help", action="help", help="show this help, and exit")
         if command.has_connection_flags:
@@ -53,9 +53,9 @@ class CommandParser(argparse.ArgumentParser):
 
     def format_help(self) -> str:
         """Return the command's help."""
-        from skep.client.help import format_command_help  # noqa: PLC0415 - only --help needs it
+        from skep.client.help_layout import format_command_help  # noqa: PLC0415 - only --help needs it
 
-        return format_command_help(self)
+        return format_command_help(self.prog, self.command, self.arguments)
 
     def error(self, message: str) -> NoReturn:
         """Raise a UsageError, instead of exiting."""

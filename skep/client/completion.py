@@ -23,7 +23,8 @@ from skep.client.connection.api_client import connect, limit_request_timeout
 from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
 from skep.client.core.project import list_short_names
 from skep.client.docker_config import get_config_dir, list_context_names
-from skep.client.help import LABELS_TOPIC, describe_argument
+from skep.client.help import LABELS_TOPIC
+from skep.client.help_layout import describe_argument
 from skep.client.output.terminal import print_lines
 
 Candidates = Mapping[str, str] | None

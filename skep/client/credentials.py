@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
 import base64
 import functools
 import os
 import sys
+from pathlib import Path
 
 import msgspec
 from msgspec import Struct
@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from skep.api.errors import InvalidArgument
 from skep.api.references import DEFAULT_DOMAIN, parse_normalized
 from skep.api.types.registry import AuthConfig
-from skep.client.docker_config import get_config_dir, read_config
+from skep.client.docker_config import read_config
 
 _DOCKER_HUB_KEY = "https://index.docker.io/v1/"
 _HELPER_TIMEOUT_S = 120.0  # a helper may ask for a passphrase
@@ -28,21 +28,21 @@ class _HelperResponse(Struct, frozen=True):
     Secret: str = ""
 
 
-def find_registry_auth(args: argparse.Namespace, image: str) -> str:
+def find_registry_auth(config_dir: Path, image: str) -> str:
     """Return the X-Registry-Auth header for an image; "" if its registry has no credentials.
 
     Errors:  InvalidArgument for an invalid image name, a damaged entry, or a helper that fails.
     """
-    credentials = find_credentials(args, parse_normalized(image).domain)
+    credentials = find_credentials(config_dir, parse_normalized(image).domain)
     if credentials is None:
         return ""
     return base64.urlsafe_b64encode(msgspec.json.encode(credentials)).decode()
 
 
-def find_credentials(args: argparse.Namespace, domain: str) -> AuthConfig | None:
+def find_credentials(config_dir: Path, domain: str) -> AuthConfig | None:
     """Return the credentials for a registry, if there are any. Errors: InvalidArgument."""
     key = _DOCKER_HUB_KEY if domain == DEFAULT_DOMAIN else domain
-    config = read_config(get_config_dir(args))
+    config = read_config(config_dir)
     if helper := (config.cred_helpers or {}).get(key, config.creds_store):
         credentials = _ask_helper(f"docker-credential-{helper}", key)
     else:

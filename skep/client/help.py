@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import argparse
 import difflib
-import shutil
 import sys
-import textwrap
-from collections.abc import Iterable, Sequence
 
 from skep.client.command import Command, UsageError
 from skep.client.command_line import CommandParser, find_command
@@ -22,10 +19,9 @@ from skep.client.command_table import (
 )
 from skep.client.connection.flags import VALUE_FLAGS, describe_connection_flags
 from skep.client.exit_codes import ExitCode
+from skep.client.help_layout import format_list, wrap
 
 LABELS_TOPIC = "labels"
-_MAX_WIDTH = 100
-_MAX_TERM_WIDTH = 28
 # Docker's commands, keyed by the `skep` command group in which users might try them.
 _DOCKER_COMMANDS = {
     "": "attach build builder buildx commit compose container context cp create diff export "
@@ -54,9 +50,9 @@ def _format_short_help() -> str:
         DAILY_SECTION: SECTIONS[DAILY_SECTION],
         "Anywhere": [ENTRIES[n] for n in _FIRST_STEPS],
     }
-    parts = [f"Usage: skep [OPTIONS] COMMAND\n{_wrap(_SHORT_DESCRIPTION)}"]
+    parts = [f"Usage: skep [OPTIONS] COMMAND\n{wrap(_SHORT_DESCRIPTION)}"]
     for title, entries in sections.items():
-        parts.append(_format_list(title, [(e.name, e.summary) for e in entries], min_width=9))
+        parts.append(format_list(title, [(e.name, e.summary) for e in entries], min_width=9))
     parts.append(
         "Run `skep COMMAND --help` for a command's options and examples.\n"
         "Run `skep help --all` for all commands, and `skep help labels` for the labels."
@@ -71,42 +67,20 @@ def format_group_help(group: Entry, *, shows_all: bool = False) -> str:
     prog = f"skep {group.name}".rstrip()
     parts = [f"Usage: {prog} [OPTIONS] COMMAND"]
     if group is ROOT:
-        parts.append(_wrap(_ROOT_DESCRIPTION))
+        parts.append(wrap(_ROOT_DESCRIPTION))
         for title, entries in SECTIONS.items():
             rows = [(entry.name, entry.summary) for entry in entries if " " not in entry.name]
-            parts.append(_format_list(title, rows, min_width=14))
+            parts.append(format_list(title, rows, min_width=14))
         version = ("-v, --version", "show the version, and exit")
-        parts.append(_format_list("Options", [*describe_connection_flags(), version]))
+        parts.append(format_list("Options", [*describe_connection_flags(), version]))
     else:
-        parts.append(_wrap(f"{group.summary[0].upper()}{group.summary[1:]}."))
+        parts.append(wrap(f"{group.summary[0].upper()}{group.summary[1:]}."))
         children = list_children(group).items()
-        parts.append(_format_list("Commands", [(name, child.summary) for name, child in children]))
+        parts.append(format_list("Commands", [(name, child.summary) for name, child in children]))
     parts.append(f"Run `{prog} COMMAND --help` for a command's options and examples.")
     if group is ROOT:
         parts[-1] += "\nRun `skep help labels` for the labels that turn on Skep's features."
     return "\n\n".join(parts) + "\n"
-
-
-def format_command_help(parser: CommandParser) -> str:
-    """Return the help of a command."""
-    positionals = [action for action in parser.arguments if not action.option_strings]
-    flags = [action for action in parser.arguments if action.option_strings]
-    parts = [f"Usage: {format_usage(parser)}"]
-    parts += map(_wrap, parser.command.description.split("\n\n"))
-    for title, actions in (("Arguments", positionals), ("Options", flags)):
-        if actions:
-            rows = [(format_term(action), describe_argument(action)) for action in actions]
-            parts.append(_format_list(title, rows))
-    parts.append("\n  ".join(["Examples:", *parser.command.examples]))
-    return "\n\n".join(parts) + "\n"
-
-
-def format_usage(parser: CommandParser) -> str:
-    """Return a command's synopsis, such as `skep stack rm [OPTIONS] STACK...`."""
-    positionals = [action for action in parser.arguments if not action.option_strings]
-    flags = [action for action in parser.arguments if action.option_strings]
-    required = [format_term(action).strip() for action in flags if action.required]
-    return " ".join([parser.prog, "[OPTIONS]", *required, *map(_format_positional, positionals)])
 
 
 def format_label_help(word: str) -> str:
@@ -118,18 +92,13 @@ def format_label_help(word: str) -> str:
     if label:
         facts = label_help.describe_label(label) | {"Guide": f"docs/{label.topic.page}"}
         rows = [("Purpose", label.help), *facts.items()]
-        parts.append(_format_list(label.name, rows))
+        parts.append(format_list(label.name, rows))
     for topic, group in label_help.group_by_topic(labels).items():
         rows = [(member.name, member.help) for member in group]
-        parts.append(_format_list(label_help.format_title(topic), rows))
+        parts.append(format_list(label_help.format_title(topic), rows))
     if labels:
         parts.append("Run `skep help labels NAME` for a label's values, default and place.")
     return "\n\n".join(parts) + "\n"
-
-
-def describe_argument(action: argparse.Action) -> str:
-    """Return the help text of a flag or argument, with placeholders such as %(default)s filled."""
-    return (action.help or "") % vars(action)
 
 
 def explain_unknown_word(group: Entry, word: str) -> str:
@@ -153,47 +122,6 @@ def explain_unknown_word(group: Entry, word: str) -> str:
     )
     suggestions = " or ".join(f"`skep {other}`" for other in names)
     return f"unknown command `{word}`" + (f". Did you mean {suggestions}?" if names else "")
-
-
-def format_term(action: argparse.Action) -> str:
-    """Return a flag with its value, such as `-H, --host ADDRESS`, or an argument's name."""
-    value = str(action.metavar or action.dest.upper())
-    if not action.option_strings:
-        return value
-    flags = ", ".join(sorted(action.option_strings, key=lambda flag: flag.startswith("--")))
-    indent = "    " if flags.startswith("--") else ""
-    return f"{indent}{flags}" if action.nargs == 0 else f"{indent}{flags} {value}"
-
-
-def _format_positional(action: argparse.Action) -> str:
-    patterns = {"?": "[{}]", "*": "[{}...]", "+": "{}...", argparse.REMAINDER: "[{}...]"}
-    return patterns.get(str(action.nargs), "{}").format(format_term(action))
-
-
-def _format_list(title: str, rows: Sequence[tuple[str, str]], min_width: int = 0) -> str:
-    term_widths = [len(term) for term, _ in rows if len(term) <= _MAX_TERM_WIDTH]
-    width = max([min_width, *term_widths])
-    lines = [f"{title}:"]
-    for term, text in rows:
-        lines += _format_row(term, text, width)
-    return "\n".join(lines)
-
-
-def _format_row(term: str, text: str, width: int) -> Iterable[str]:
-    wrapped = textwrap.wrap(text, max(_get_width() - width - 5, 30), break_on_hyphens=False)
-    terms = [term, *[""] * len(wrapped)]
-    texts = ["", *wrapped] if len(term) > width else wrapped
-    return (
-        f"  {left:<{width}}   {right}".rstrip() for left, right in zip(terms, texts, strict=False)
-    )
-
-
-def _wrap(paragraph: str) -> str:
-    return textwrap.fill(paragraph, _get_width(), break_on_hyphens=False)
-
-
-def _get_width() -> int:
-    return min(shutil.get_terminal_size((_MAX_WIDTH, 0)).columns, _MAX_WIDTH)
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import argparse
 import time
 from collections.abc import Callable
+from typing import Protocol
 
 from skep.api.errors import SkepError, Unavailable
 from skep.client.connection.api_client import ErrorResponse, limit_request_timeout
 from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import OutputOptions
 from skep.client.output.progress import Progress
 from skep.process.times import parse_duration_ns
 
@@ -19,6 +21,14 @@ _POLL_S = 0.5
 _MIN_REQUEST_TIMEOUT_S = 5.0
 _MAX_OUTAGE_S = 120.0
 """How long to keep retrying an unresponsive daemon when --timeout is not set."""
+
+
+class TimedOptions(OutputOptions, Protocol):
+    """The options of a command that has --timeout."""
+
+    @property
+    def timeout(self) -> float | None:
+        """The longest wait in seconds, or None."""
 
 
 def add_timeout_flag(
@@ -53,7 +63,7 @@ def is_transient(error: SkepError) -> bool:
     return isinstance(error, Unavailable)
 
 
-def wait(args: argparse.Namespace, poll: Poll, *, on_timeout: str) -> ExitCode:
+def wait(args: TimedOptions, poll: Poll, *, on_timeout: str) -> ExitCode:
     """Call `poll` until it returns an exit code.
 
     on_timeout: a message, shown on a timeout or Ctrl-C, that says which work is still running.

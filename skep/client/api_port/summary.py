@@ -7,7 +7,7 @@ from typing import Final
 
 from skep.api.types.api_port import DEFAULT_API_PORT, ApiPortState, ApiPortStatus, NodeApiPort
 from skep.client.core.endpoint import Endpoint
-from skep.client.output.formats import format_table
+from skep.client.output.tables import format_table
 
 _HEADINGS: Final = ("NODE", "ROLE", "STATE", "ADDRESS")
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import argparse
 import math
 import queue
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from skep.api.errors import SkepError
@@ -25,6 +25,7 @@ from skep.client.builds.session import BuildEvent, BuildSession, Upload
 from skep.client.builds.source import read_source
 from skep.client.connection.api_client import ApiClient
 from skep.client.credentials import find_credentials
+from skep.client.output.formats import OutputOptions
 from skep.client.output.progress import Progress
 from skep.client.output.terminal import is_terminal, print_warnings
 
@@ -36,7 +37,7 @@ _Event = BuildEvent | BuildSucceeded | BuildFailed | Exception
 
 
 def run_builds(
-    api: ApiClient, args: argparse.Namespace, builds: Sequence[PendingBuild]
+    api: ApiClient, output: OutputOptions, docker_config_dir: Path, builds: Sequence[PendingBuild]
 ) -> list[BuildSucceeded]:
     """Return the result of each build. Errors: SkepError with the failed step."""
     events: queue.Queue[tuple[int, _Event]] = queue.Queue(_MAX_QUEUED_EVENTS)
@@ -56,9 +57,9 @@ def run_builds(
 
     numbers = range(len(builds))
     waiting = [*numbers]
-    get_credentials = partial(find_credentials, args)
+    get_credentials = partial(find_credentials, docker_config_dir)
     sessions = [BuildSession(api, get_credentials, partial(report, n)) for n in numbers]
-    display = _Display(args, builds, partial(locate_base_image, api))
+    display = _Display(output, builds, partial(locate_base_image, api))
     try:
         while len(display.results) < len(builds):
             built = {
@@ -109,14 +110,14 @@ class _Display:
 
     def __init__(
         self,
-        args: argparse.Namespace,
+        output: OutputOptions,
         builds: Sequence[PendingBuild],
         locate_base: Callable[[str, str], list[str]],
     ) -> None:
         self._locate_base = locate_base
         self._builds = builds
         self._logs = [BuildLog() for _ in builds]
-        self._progress = Progress(args)
+        self._progress = Progress(output)
         self._is_live = is_terminal()
         self._started_s = self._drawn_s = time.monotonic()
         self._shown = {text for build in builds for text in build.source.warnings}

@@ -21,7 +21,8 @@ from skep.client.commands.monitoring.top_format import format_bytes
 from skep.client.connection.api_client import connect
 from skep.client.core.names import join_names
 from skep.client.filters import add_filter_flag, group_filters
-from skep.client.output.formats import add_format_flags, format_table, print_listing
+from skep.client.output.formats import add_format_flags, print_listing
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import print_lines
 
 _HEADINGS = ("NAME", "DIGEST", "SIZE", "SOURCE", "NODES", "USER'S ON", "NEEDED BY")

@@ -6,7 +6,6 @@ inputs. So a plan needs no build, and its id changes with the source.
 
 from __future__ import annotations
 
-import argparse
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -36,13 +35,14 @@ from skep.client.builds.plan import (
     pin_service,
     with_flags,
 )
-from skep.client.commands.stacks.hotfix import downgrade_busy_error
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild, with_unused_secret_files
 from skep.client.compose.core.report import ComposeError
-from skep.client.connection.api_client import ApiClient, api_path
+from skep.client.connection.api_client import ApiClient
 from skep.client.connection.node import is_change_disabled
+from skep.client.deploy.comment import CommentDraft
 from skep.client.deploy.images import ImageLookup
-from skep.client.deploy.send import confirm_hazards
+from skep.client.deploy.options import DeployOptions, ImageOptions
+from skep.client.deploy.send import Sender, downgrade_busy_error, fetch_plan
 from skep.client.output.terminal import print_warnings
 
 
@@ -91,7 +91,7 @@ class StackBuilds:
 
 def plan_builds(
     api: ApiClient,
-    args: argparse.Namespace,
+    options: ImageOptions,
     stack: StackSpec,
     builds: Mapping[str, ServiceBuild],
     lookup: ImageLookup,
@@ -106,24 +106,24 @@ def plan_builds(
     def adapt(definition: BuildDefinition) -> BuildDefinition:
         if definition.unused_files and keeps_old(OVERRIDDEN_SECRET_FILES):
             definition = with_unused_secret_files(definition)
-        return with_flags(definition, pull=args.pull, no_cache=args.no_cache)
+        return with_flags(definition, pull=options.pull, no_cache=options.no_cache)
 
     result = StackBuilds()
     declared = {
         n: dataclasses.replace(b, definition=adapt(b.definition)) for n, b in builds.items()
     }
     active = {name: build for name, build in declared.items() if build.is_active}
-    builds = _drop_registry_images(args, stack, active, lookup, result.notes)
+    builds = _drop_registry_images(options, stack, active, lookup, result.notes)
     definitions = {name: build.definition for name, build in builds.items()}
     groups = group_services(stack.Services, definitions) if builds else []
-    if groups and args.build is False:
+    if groups and options.build is False:
         _keep_deployed_images(api, stack.Name, groups, builds, result)
     elif groups:
         print_warnings(dict.fromkeys(text for build in builds.values() for text in build.warnings))
         if errors := dict.fromkeys(text for build in builds.values() for text in build.errors):
             raise ComposeError("\n".join(errors))
         spare = {name: build for name, build in declared.items() if name not in builds}
-        find = partial(_find_in_registry, args, lookup, spare)
+        find = partial(_find_in_registry, options, lookup, spare)
         sources = order_builds(groups, spare, find, links_images=not keeps_old(DEPENDENT_BUILDS))
         plans = fetch_build_plans(api, stack.Name, [*sources], compute_inputs(sources))
         for group, plan in zip(sources, plans, strict=True):
@@ -133,13 +133,17 @@ def plan_builds(
         result.pending, result.pinned = select_outdated(sources, plans)
         print_warnings(dict.fromkeys(text for b in result.pending for text in b.source.warnings))
         print_warnings(_iter_unlinked_images(result.pending))
-        if not args.build:
+        if not options.build:
             print_warnings(dict.fromkeys(_iter_ignored_images(lookup, builds, result.pending)))
     return result
 
 
 def build_images(
-    api: ApiClient, args: argparse.Namespace, request: StackDeployRequest, builds: StackBuilds
+    sender: Sender,
+    options: DeployOptions,
+    request: StackDeployRequest,
+    builds: StackBuilds,
+    comment: CommentDraft,
 ) -> StackDeployRequest:
     """Run the builds, and return the request with their images. Errors: SkepError.
 
@@ -147,26 +151,26 @@ def build_images(
     """
     from skep.client.builds.run import run_builds  # noqa: PLC0415 - only builds need threads
 
-    check_plan(api, args, request, builds)
-    args.comment.is_building = True  # stays set if a build fails
-    results = run_builds(api, args, builds.pending)
-    args.comment.is_building = False
+    check_plan(sender, options, request, builds)
+    comment.is_building = True  # stays set if a build fails
+    results = run_builds(sender.api, options.wait, options.images.docker_config_dir, builds.pending)
+    comment.is_building = False
     services = (s for b, r in zip(builds.pending, results, strict=True) for s in b.pin(r))
     built = replace(request, Spec=with_services(request.Spec, services))
     if not request.PlanID:
         return built
     # The user's plan has placeholders. If that plan still holds after the one with real digests
     # was made, both describe the same change, and the managers can check the latter.
-    built = replace(built, PlanID=_fetch_plan(api, built).ID)
-    check_plan(api, args, request, builds)
+    built = replace(built, PlanID=fetch_plan(sender.api, built).ID)
+    check_plan(sender, options, request, builds)
     return built
 
 
 def check_plan(
-    api: ApiClient, args: argparse.Namespace, request: StackDeployRequest, builds: StackBuilds
+    sender: Sender, options: DeployOptions, request: StackDeployRequest, builds: StackBuilds
 ) -> None:
     """Stop a request that the managers would refuse, before any costly step. Errors: SkepError."""
-    plan = builds.describe(downgrade_busy_error(_fetch_plan(api, request), args))
+    plan = builds.describe(downgrade_busy_error(fetch_plan(sender.api, request), options))
     stack = request.Spec.Name
     if plan.Errors:
         raise SkepError("\n  ".join([f"stack {stack} was not changed:", *plan.Errors]))
@@ -175,11 +179,7 @@ def check_plan(
             f"stack {stack}, its file or its source has changed since plan {request.PlanID}: "
             "plan again"
         )
-    confirm_hazards(args, plan)
-
-
-def _fetch_plan(api: ApiClient, request: StackDeployRequest) -> StackPlan:
-    return api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    sender.confirm_hazards(plan)
 
 
 def with_services(stack: StackSpec, services: Iterable[ServiceSpec]) -> StackSpec:
@@ -189,7 +189,7 @@ def with_services(stack: StackSpec, services: Iterable[ServiceSpec]) -> StackSpe
 
 
 def _drop_registry_images(
-    args: argparse.Namespace,
+    options: ImageOptions,
     stack: StackSpec,
     builds: Mapping[str, ServiceBuild],
     lookup: ImageLookup,
@@ -199,9 +199,9 @@ def _drop_registry_images(
     candidates = [
         service
         for service in stack.Services
-        if service.Name in builds and builds[service.Name].prefers_registry and not args.build
+        if service.Name in builds and builds[service.Name].prefers_registry and not options.build
     ]
-    if args.resolve_image == "never":
+    if options.resolve_image == "never":
         provided, reason = candidates, "--resolve-image is never"
     else:
         provided, reason = lookup.select_in_registry(candidates), "its registry has it"
@@ -231,13 +231,13 @@ def _keep_deployed_images(
 
 
 def _find_in_registry(
-    args: argparse.Namespace, lookup: ImageLookup, builds: Mapping[str, ServiceBuild], service: str
+    options: ImageOptions, lookup: ImageLookup, builds: Mapping[str, ServiceBuild], service: str
 ) -> str:
     """Return the registry's image that replaces a service's build, or ""."""
     build = builds[service]
-    if not build.prefers_registry or args.build:
+    if not build.prefers_registry or options.build:
         return ""
-    if args.resolve_image == "never" or "@" in build.image:
+    if options.resolve_image == "never" or "@" in build.image:
         return build.image
     digest = lookup.find_digest(service, build.image, in_registry=True)
     return digest and f"{build.image}@{digest}"

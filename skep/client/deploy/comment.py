@@ -6,7 +6,6 @@ all free-text fields, and the text of errors, which may quote a file or a progra
 
 from __future__ import annotations
 
-import argparse
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -37,8 +36,6 @@ from skep.client.exit_codes import ExitCode
 from skep.client.output.markdown import format_code, format_code_block, format_link
 from skep.client.times import format_time
 
-_Run = Callable[[argparse.Namespace], int | None]
-
 # Together, these stay below the 65,536 characters of a comment on GitHub.
 _MAX_ADDRESSES: Final = 10
 _MAX_HAZARD_BYTES: Final = 10_000
@@ -56,7 +53,7 @@ _HEADLINES_BY_STATE: Final = {
 
 @dataclass(slots=True)
 class CommentDraft:
-    """The facts that a command has learned so far. It is `args.comment`."""
+    """The facts that a command has learned so far."""
 
     verb: str
     path: Path | None
@@ -65,6 +62,23 @@ class CommentDraft:
     private: PrivateValues = field(default_factory=PrivateValues)
     result: StackPlan | StackDeployResponse | None = None
     is_building: bool = False
+
+    def record_command(self, run: Callable[[], int | None]) -> int | None:
+        """Run a command, and write the comment whatever its result."""
+        if self.path is None:
+            return run()
+        # A bad path fails before any change, and a killed command leaves no earlier success.
+        self.write(ExitCode.UNKNOWN)
+        try:
+            exit_code = run() or ExitCode.OK
+        except SkepError:
+            if isinstance(self.result, StackDeployResponse):
+                self.write(ExitCode.UNKNOWN)
+            else:
+                _write_refusal(self)
+            raise
+        self.write(exit_code, None if exit_code == ExitCode.UNKNOWN else _fetch_status(self))
+        return exit_code
 
     def record_request(
         self, api: ApiClient, request: StackDeployRequest, private: PrivateValues
@@ -82,41 +96,6 @@ class CommentDraft:
             self.path.write_bytes(f"{text}\n".encode())
         except OSError as error:
             raise SkepError(f"cannot write {self.path} for --markdown: {error.strerror}") from error
-
-
-def add_markdown_flag(parser: argparse.ArgumentParser) -> None:
-    """Add --markdown."""
-    parser.add_argument(
-        "--markdown",
-        type=Path,
-        metavar="FILE",
-        help="also write the result, addresses and changes as a comment for a pull request",
-    )
-
-
-def with_comment(verb: str, run: _Run) -> _Run:
-    """Wrap a command, so that it writes the file of --markdown, whatever its result."""
-
-    def run_with_comment(args: argparse.Namespace) -> int | None:
-        if "comment" in args:  # a daily verb wraps its long form
-            return run(args)
-        args.comment = draft = CommentDraft(verb, args.markdown)
-        if draft.path is None:
-            return run(args)
-        # A bad path fails before any change, and a killed command leaves no earlier success.
-        draft.write(ExitCode.UNKNOWN)
-        try:
-            exit_code = run(args) or ExitCode.OK
-        except SkepError:
-            if isinstance(draft.result, StackDeployResponse):
-                draft.write(ExitCode.UNKNOWN)
-            else:
-                _write_refusal(draft)
-            raise
-        draft.write(exit_code, None if exit_code == ExitCode.UNKNOWN else _fetch_status(draft))
-        return exit_code
-
-    return run_with_comment
 
 
 def _fetch_status(draft: CommentDraft) -> StackStatus | None:

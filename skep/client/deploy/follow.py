@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import re
 import time
 from collections.abc import Sequence
@@ -28,12 +27,13 @@ from skep.client.connection.node import fetch_compatibility_level
 from skep.client.core.deploy_progress import DeployTracker
 from skep.client.deploy.environment_status import format_environment
 from skep.client.deploy.format import format_result, format_service_state, format_state
+from skep.client.deploy.options import WaitOptions
 from skep.client.exit_codes import ExitCode
 from skep.client.output.deploy_table import format_deploy_table
 from skep.client.output.hints import format_hints
 from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_error, print_lines
-from skep.client.waiting import add_timeout_flag, wait
+from skep.client.waiting import wait
 
 WAIT_HELP = (
     "Exit codes of the wait: 0: deployed, or paused at a gate with --until-paused; 1: refused, "
@@ -49,40 +49,21 @@ _UNWATCHED_NOTE = (
 )
 
 
-def add_wait_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags that end a wait early."""
-    parser.add_argument(
-        "--until-paused",
-        action="store_true",
-        help="also succeed once all remaining rollouts are waiting for promotion",
-    )
-    add_timeout_flag(parser)
-
-
-def add_stable_flag(parser: argparse.ArgumentParser) -> None:
-    """Add the flag that extends a wait over the watch period."""
-    parser.add_argument(
-        "--until-stable",
-        action="store_true",
-        help=f"also wait for the watch period of {AUTO_ROLLBACK}, and fail unless it passes",
-    )
-
-
 def watch_deploy(
     api: ApiClient,
-    args: argparse.Namespace,
+    options: WaitOptions,
     stack: str,
     number: int = 0,
     goal: DeployState = DeployState.DEPLOYED,
 ) -> ExitCode:
     """Watch a revision (by default the newest), and return OK if it ends in the state `goal`."""
-    watch = _DeployWatch(api, args, stack, number, goal)
+    watch = _DeployWatch(api, options, stack, number, goal)
     flag = "--until-stable" if watch.until_stable else "--watch"
     on_timeout = f"the deploy continues: see `skep stack status {flag} {stack}`"
-    exit_code = wait(args, watch.poll, on_timeout=on_timeout)
+    exit_code = wait(options, watch.poll, on_timeout=on_timeout)
     if watch.result and exit_code is not ExitCode.OK:
         print_error("\n".join(watch.result))
-    elif not args.quiet and not args.format:
+    elif options.prints_text:
         print_lines(watch.result)
         for warning in watch.warnings:
             print_error(warning)
@@ -107,18 +88,18 @@ class _DeployWatch:
     """
 
     def __init__(
-        self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
+        self, api: ApiClient, options: WaitOptions, stack: str, number: int, goal: DeployState
     ) -> None:
         self.result: list[str] = []
         self.warnings: list[str] = []
-        self.until_stable: bool = getattr(args, "until_stable", False)
+        self.until_stable = options.until_stable
         self._api = api
         self._stack = stack
         self._number = number
         self._target_state = goal
-        self._until_paused = args.until_paused
-        self._has_format_flag = bool(args.format)
-        self._is_quiet = args.quiet
+        self._until_paused = options.until_paused
+        self._has_format_flag = bool(options.format)
+        self._is_quiet = options.quiet
         self._has_timed_log: bool | None = None
         self._tracker = DeployTracker()
         self._started_s = time.monotonic()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -12,20 +11,18 @@ from skep.api.errors import SkepError
 from skep.api.types.promotion import PromotedImage, PromotionRequest, RunningRelease
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import BuildSettings
-from skep.api.types.stacks import StackDeployRequest, StackSpec
+from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import Placement
 from skep.client.builds.core.promotion import ImageChoice, PromotionRefused, choose_commit
 from skep.client.builds.plan import BuildGroup, fetch_build_plans, get_reference, group_services
 from skep.client.builds.promoted_members import MemberPlanner
 from skep.client.command import UsageError
-from skep.client.commands.project.environments import find_environments, select_environment
-from skep.client.commands.stacks.notes import with_commit
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.node import require_level_support
 from skep.client.connection.objects import fetch_if_allowed
-from skep.client.connection.resolve import choose_context, resolve_endpoint
 from skep.client.deploy.builds import StackBuilds
+from skep.client.deploy.options import ImageOptions
 from skep.client.output.terminal import print_warning, print_warnings
 
 
@@ -37,6 +34,7 @@ class Promotion:
     stack: str
     source_api: ApiClient
     context: str
+    commit: str
     release: RunningRelease
     copies: list[PromotedImage]
 
@@ -58,7 +56,7 @@ class Promotion:
     def check_source(self) -> None:
         """Refuse a release that has failed or was undone since the plan. Errors: Conflict."""
         planned = self.release
-        with _refuse_on_error(planned.Stack, self.context):
+        with refuse_on_error(planned.Stack, self.context):
             path, query = (
                 api_path("stacks", planned.Stack, "release"),
                 {"revision": planned.Revision},
@@ -75,29 +73,35 @@ def _list_images(release: RunningRelease) -> set[str]:
 
 
 def plan_promotion(
-    api: ApiClient, args: argparse.Namespace, stack: StackSpec, builds: Mapping[str, ServiceBuild]
+    api: ApiClient,
+    options: ImageOptions,
+    stack: StackSpec,
+    builds: Mapping[str, ServiceBuild],
+    own_commit: str,
 ) -> tuple[StackBuilds, Promotion]:
-    """Pin all services to the source's images, and set `args.commit` to their commit.
+    """Pin all services to the source's images. Nothing is changed. Errors: SkepError.
 
-    Nothing is changed. Errors: SkepError.
+    own_commit: --commit, or else the checkout's commit.
     """
-    if not args.promote_from:  # an unset shell variable must not start a build
-        raise UsageError("--from needs the name of an environment or a stack")
-    if args.build or args.no_cache:
-        raise UsageError("--from takes finished images, so it excludes --build and --no-cache")
+    source = options.source
+    assert source is not None
     require_level_support(api, CompatibilityLevel.V0_5, "--from")
-    source_api, context, release = _fetch_source(api, args)
+    # SKEP_TOKEN is the target's credential, which another cluster must not get.
+    source_api = ApiClient(source.endpoint) if source.endpoint else api
+    with refuse_on_error(source.stack, source.context):
+        if source.endpoint:
+            require_level_support(source_api, CompatibilityLevel.V0_5, "--from")
+        release = source_api.get(api_path("stacks", source.stack, "release"), RunningRelease)
     own = fetch_if_allowed(api, api_path("stacks", stack.Name, "release"), RunningRelease)
     if own is not None and (own.Stack, own.ClusterID) == (release.Stack, release.ClusterID):
         raise UsageError(f"--from names stack {stack.Name} itself")
     if release.Problems:
         raise PromotionRefused(release.Stack, release.Problems)
-    checkout = with_commit(StackDeployRequest(Spec=stack), args, "")
-    args.commit = choose_commit(release, checkout.Commit or checkout.CheckoutCommit)
+    commit = choose_commit(release, own_commit)
     members = MemberPlanner(
-        api=api, stack=stack.Name, builds=builds, release=release, rebuilds_unknown=args.pull
+        api=api, stack=stack.Name, builds=builds, release=release, rebuilds_unknown=options.pull
     )
-    for service in stack.Services if args.build is not False else ():
+    for service in stack.Services if options.build is not False else ():
         members.add(service)
     result = StackBuilds(pending=members.pending, pinned=members.pinned)
     choice = _prepare_choice(api, stack, builds, release, own)
@@ -112,42 +116,20 @@ def plan_promotion(
         api=api,
         stack=stack.Name,
         source_api=source_api,
-        context=context,
+        context=source.context,
+        commit=commit,
         release=release,
         copies=[*choice.copies, *members.copies],
     )
     promotion.copy_images(is_dry_run=True)
-    commit = args.commit or "(unknown)"
-    result.notes = [f"Taking the images of {promotion.describe_source()}, from commit {commit}."]
+    origin = f"{promotion.describe_source()}, from commit {commit or '(unknown)'}"
+    result.notes = [f"Taking the images of {origin}."]
     return result, promotion
 
 
-def _fetch_source(
-    api: ApiClient, args: argparse.Namespace
-) -> tuple[ApiClient, str, RunningRelease]:
-    """Return the source's client, its context if that is not the target's, and its release."""
-    target, source = select_environment(args), find_environments(args).find(args.promote_from)
-    stack, context = source.stack if source else args.promote_from, ""
-    # A source without a context is where `--env SOURCE` would deploy it: on the connection
-    # that the user has chosen, and not on the one that only the target declares.
-    if (
-        source
-        and target
-        and source.context != target.context
-        and (source.context or args.context == target.context)
-    ):
-        flags = argparse.Namespace(**vars(args) | {"context": source.context, "host": None})
-        with _refuse_on_error(stack, source.context):
-            if (endpoint := resolve_endpoint(flags)) != api.endpoint:
-                # SKEP_TOKEN is the target's credential, which another cluster must not get.
-                api, context = ApiClient(endpoint), choose_context(flags)
-                require_level_support(api, CompatibilityLevel.V0_5, "--from")
-    with _refuse_on_error(stack, context):
-        return api, context, api.get(api_path("stacks", stack, "release"), RunningRelease)
-
-
 @contextmanager
-def _refuse_on_error(stack: str, context: str) -> Iterator[None]:
+def refuse_on_error(stack: str, context: str) -> Iterator[None]:
+    """Report an error of the source as the reason why its release cannot be promoted."""
     try:
         yield
     except SkepError as error:

@@ -1,42 +1,99 @@
-"""Print a plan's notes: its guesses, and its differences from Compose."""
+"""Print the hazards, warnings and notes of a plan, a deploy or a rollback."""
 
 from __future__ import annotations
 
-import argparse
 import sys
-from collections.abc import Iterable, Iterator
-from typing import TypeVar
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
 
+from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS
+from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
+from skep.api.errors import SkepError
+from skep.api.types.hazards import format_accept_flags, list_unaccepted
 from skep.api.types.plan_notes import PlanNote
-from skep.api.types.stacks import StackDeployRequest, StackDeployResponse, StackPlan
-from skep.client.output.terminal import colored, print_lines
+from skep.api.types.stacks import (
+    PlannedPhase,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackRollbackPlan,
+)
+from skep.client.compose.core.private_values import hide_values
+from skep.client.deploy.format import format_phases
+from skep.client.deploy.options import ChangeOptions, DeployOptions, WaitOptions
+from skep.client.deploy.send import list_stops
+from skep.client.output.hazards import merge_hazards, print_hazards
+from skep.client.output.terminal import colored, print_error, print_lines, print_warnings
 
-_Result = TypeVar("_Result", StackPlan, StackDeployResponse)
+if TYPE_CHECKING:
+    from skep.client.compose.load import LoadedStack
+
+_Result = TypeVar("_Result", StackPlan, StackRollbackPlan, StackDeployResponse)
+_NotedResult = TypeVar("_NotedResult", StackPlan, StackDeployResponse)
 
 
-def add_all_notes_flag(parser: argparse.ArgumentParser) -> None:
-    """Add --all-notes."""
-    parser.add_argument(
-        "--all-notes",
-        action="store_true",
-        help="also print the guesses and differences from Compose that a deploy has already shown",
-    )
+def report_result(
+    result: _Result,
+    options: ChangeOptions,
+    loaded: LoadedStack | None = None,
+    accepted: Sequence[str] = (),
+) -> _Result:
+    """Print the hazards and warnings; return the result with the files' hazards, and redacted.
+
+    The changes hide the values that may come from env files. Stacks with the defaults 0.3.0 are
+    exempt, since existing scripts may depend on the values.
+    """
+    if not isinstance(result, StackRollbackPlan):
+        hazards = merge_hazards(result.Hazards, loaded.hazards if loaded else ())
+        result = replace(result, Hazards=hazards)
+    if not options.show_values and result.Defaults and result.Defaults.includes(CAREFUL_PLANS):
+        changes = hide_values(result.Changes, loaded.private if loaded else None)
+        result = replace(result, Changes=changes)
+    print_hazards(result.Hazards)
+    if isinstance(result, StackDeployResponse):
+        _report_unenforced(result, accepted)
+    print_warnings(result.Warnings)
+    return result
 
 
-def shows_notes(args: argparse.Namespace) -> bool:
-    """Return whether the command prints notes."""
-    return bool(args.all_notes or not args.quiet)
+def _report_unenforced(response: StackDeployResponse, accepted: Sequence[str]) -> None:
+    """Say if only a stack's old defaults have let a blocking hazard pass."""
+    is_enforced = response.Defaults.includes(BLOCKING_HAZARDS)
+    if not is_enforced and list_unaccepted(response.Hazards, accepted):
+        print_error("After a deploy with `--defaults 0.5.0`, such a change needs --accept.")
 
 
-def report_notes(result: _Result, request: StackDeployRequest, args: argparse.Namespace) -> _Result:
+def report_stops(
+    plan: StackPlan | StackRollbackPlan, accepted: Sequence[str], *, should_fail: bool = False
+) -> None:
+    """Print the flags that a plan needs. Errors: SkepError with `should_fail`."""
+    hazards = list_unaccepted(plan.Hazards, accepted)
+    flags = format_accept_flags(hazards)
+    if hazards and should_fail:
+        raise SkepError(
+            f"stack {plan.Stack} has blocking hazards: if they are intended, add {flags}"
+        )
+    if list_stops(plan, accepted):
+        print_error(f"Hazards block this change. If they are intended, add {flags}")
+
+
+def print_phases(wait: WaitOptions, phases: Sequence[PlannedPhase]) -> None:
+    """Print the phases to stderr, since scripts written for 0.3.0 parse stdout for the changes."""
+    if wait.prints_text:
+        print_lines(format_phases(phases), sys.stderr)
+
+
+def report_notes(
+    result: _NotedResult, request: StackDeployRequest, options: DeployOptions
+) -> _NotedResult:
     """Write the new notes to the standard error, and return the result with all notes."""
     if not result.Notes:  # a leader before 0.5.0 drops the client's notes
         notes = [replace(note, IsNew=bool(result.Changes)) for note in request.Notes]
         result = replace(result, Notes=notes)
-    if shows_notes(args):
-        selected = (note for note in result.Notes if note.IsNew or args.all_notes)
+    if request.ShowsNotes:
+        selected = (note for note in result.Notes if note.IsNew or options.all_notes)
         print_lines(format_plan_notes(request.Spec.Name, selected), sys.stderr)
     return result
 

@@ -1,54 +1,31 @@
-"""Turn compose files and flags into the request that a plan and a deploy both send."""
+"""Turn compose files and options into the request that a plan and a deploy both send."""
 
 from __future__ import annotations
 
-import argparse
+import os
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, partial
+from http import HTTPStatus
+from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_4 import STACK_BUILDS, VOLUME_HOMES
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.registry import find_label
-from skep.api.types.stacks import (
-    StackDefaults,
-    StackDeployRequest,
-    StackSpec,
-)
-from skep.client.command import UsageError
-from skep.client.commands.project.environments import (
-    add_data_flag,
-    check_stack_owner,
-    find_data_source,
-)
-from skep.client.commands.stacks.files import (
-    add_defaults_flag,
-    add_file_arguments,
-    fetch_settings,
-    load_from_arguments,
-)
-from skep.client.commands.stacks.hotfix import (
-    add_hotfix_flags,
-)
-from skep.client.commands.stacks.notes import add_commit_flag, with_commit
-from skep.client.commands.stacks.secrets import (
-    add_secret_flags,
-    add_show_values_flag,
-)
-from skep.client.connection.api_client import ApiClient
-from skep.client.connection.node import (
-    is_change_disabled,
-    require_level_support,
-)
+from skep.api.reasons.errors import ErrorReason
+from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackSettings, StackSpec
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.connection.node import is_change_disabled, require_level_support
+from skep.client.core.environments import Environment
 from skep.client.credentials import find_registry_auth
-from skep.client.deploy.comment import add_markdown_flag
-from skep.client.deploy.report import add_all_notes_flag, shows_notes
-from skep.client.deploy.send import (
-    add_accept_flag,
-)
-from skep.client.output.terminal import print_error, print_lines, print_warning
+from skep.client.deploy.options import DeployOptions, ImageOptions, ProjectOptions
+from skep.client.output.terminal import print_error, print_lines, print_warning, print_warnings
 
 if TYPE_CHECKING:
     from skep.client.compose.load import LoadedStack
@@ -56,127 +33,195 @@ if TYPE_CHECKING:
     from skep.client.deploy.promotion import Promotion
 
 
-def add_spec_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the flags that a plan and a deploy share."""
-    add_file_arguments(parser)
-    add_data_flag(parser)
-    parser.add_argument(
-        "--prune",
-        action="store_true",
-        help="after a successful deploy, remove the objects that are no longer in the file",
-    )
-    parser.add_argument(
-        "--resolve-image",
-        choices=("always", "changed", "never"),
-        default="always",
-        help="when to ask the registry for an image's digest (default: always)",
-    )
-    parser.add_argument(
-        "--with-registry-auth",
-        action="store_true",
-        help="use the credentials of `docker login`, and send them to the nodes",
-    )
-    add_defaults_flag(
-        parser,
-        "switch the stack to the defaults of this level (default: a new stack gets the "
-        "cluster's compatibility level, and an existing stack keeps its own)",
-    )
-    _add_build_flags(parser)
-    add_secret_flags(parser)
-    add_show_values_flag(parser)
-    add_all_notes_flag(parser)
-    add_hotfix_flags(parser)
-    add_accept_flag(parser)
-    add_commit_flag(parser)
-    add_markdown_flag(parser)
+class PreparedDeploy(Struct, frozen=True):
+    """A request, the files behind it, and the origin of the images that it still lacks."""
+
+    request: StackDeployRequest
+    loaded: LoadedStack
+    builds: StackBuilds | None = None
+    promotion: Promotion | None = None
 
 
-def _add_build_flags(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_mutually_exclusive_group()
-    for flag, value, text in (
-        ("--build", True, "use `build` even if a registry has the service's `image`"),
-        ("--no-build", False, "build nothing; services keep their built images"),
-    ):
-        group.add_argument(flag, dest="build", action="store_const", const=value, help=text)
-    parser.add_argument(
-        "--pull", action="store_true", help="build again, with the newest base images"
-    )
-    parser.add_argument("--no-cache", action="store_true", help="build again, without the cache")
-    parser.add_argument(
-        "--from",
-        dest="promote_from",
-        metavar="ENV",
-        help="use the images that this environment or stack runs",
-    )
+def prepare_deploy(api: ApiClient, options: DeployOptions) -> PreparedDeploy:
+    """Load the compose files, and choose the images. Nothing is changed. Errors: SkepError."""
+    from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - slow to import
 
-
-def build_request(
-    api: ApiClient, args: argparse.Namespace
-) -> tuple[StackDeployRequest, LoadedStack, StackBuilds | None, Promotion | None]:
-    """Load the compose files; return the request, the loaded stack, and the images' origin."""
-    from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - also slow
-    from skep.client.deploy.images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
-
-    if args.build is False and (args.pull or args.no_cache):
-        raise UsageError("--pull and --no-cache are for builds, so --no-build excludes them")
-    get_settings = cache(partial(fetch_settings, api, args.defaults))
-    loaded = load_from_arguments(
-        args, get_settings, lambda: args.build or not is_change_disabled(api, STACK_BUILDS)
+    get_settings = cache(partial(fetch_settings, api, options.defaults))
+    loaded = load_project(
+        options.project,
+        get_settings,
+        lambda: options.images.build or not is_change_disabled(api, STACK_BUILDS),
     )
     settings = get_settings(loaded.spec.Name)
-    if (data_source := find_data_source(args)) or loaded.environment:
-        feature = "an environment" if loaded.environment else "--data-from"
-        require_level_support(api, CompatibilityLevel.V0_5, feature)
-        check_stack_owner(args, settings)
-    if loaded.has_failover:
-        _require_failover_support(api, settings.Defaults)
-    if loaded.sealed:
-        require_level_support(api, CompatibilityLevel.V0_5, "a sealed secret")
-    _require_label_support(api, loaded.spec)
-    stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
-    images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
-    auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
-    lookup, builds, promotion, built = ImageLookup(api, auth), None, None, []
-    if loaded.builds or args.promote_from is not None:
-        from skep.client.deploy.builds import plan_builds, with_services  # noqa: PLC0415 - also slow
-        from skep.client.deploy.promotion import plan_promotion  # noqa: PLC0415 - also slow
-
-        if args.promote_from is None:
-            builds = plan_builds(api, args, stack, loaded.builds, lookup, settings.Defaults)
-        else:
-            builds, promotion = plan_promotion(api, args, stack, loaded.builds)
-        built = builds.list_services()
-        stack = with_services(stack, built)
-        print_lines(() if args.quiet else builds.notes, sys.stderr)
-    get_hint = partial(_suggest_registry_auth, args)
-    pinned_spec, denied_services = pin_images(
-        api, stack, args.resolve_image, lookup, get_hint, [service.Name for service in built]
-    )
+    _require_support(api, options, loaded, settings)
     request = StackDeployRequest(
-        Spec=pinned_spec,
-        Prune=args.prune,
-        RegistryAuth=auth,
+        Spec=run_secret_commands(loaded.spec, loaded.commands, print_error),
+        Prune=options.prune,
         # A new stack must record the defaults that its files were read with, even if the level or
         # the leader has changed since.
-        Defaults=settings.Defaults if settings.IsNew else args.defaults,
-        RestoreSecrets=args.restore_secrets,
-        DeniedServices=denied_services,
+        Defaults=settings.Defaults if settings.IsNew else options.defaults,
+        RestoreSecrets=options.restore_secrets,
         Project=loaded.project,
         Environment=loaded.environment,
-        DataFrom=data_source,
+        DataFrom=options.data_source,
         SealedSecrets=[*loaded.sealed],
         Notes=[*loaded.notes],
-        ShowsNotes=shows_notes(args),
-        PromotedFrom=promotion.describe_source() if promotion else "",
-        KeepsImages=builds is not None and builds.keeps_images,
+        ShowsNotes=options.all_notes or not options.wait.quiet,
+        Replace=options.replace,
+        SkipCanary=options.skip_canary,
     )
-    request = with_commit(request, args, deployed := settings.DeployedCommit)
+    prepared = _choose_images(api, options, PreparedDeploy(request, loaded), settings.Defaults)
+    promotion, deployed = prepared.promotion, settings.DeployedCommit
+    commit = promotion.commit if promotion else options.commit
+    request = _with_commit(prepared.request, options.project, commit, deployed)
     if promotion and not request.CommitOrders and not request.Commit.startswith(deployed):
         print_warning(
             f"Git cannot tell whether this release includes the deployed commit {deployed}, which "
             "may be a hotfix: promote from a full clone"
         )
-    return request, loaded, builds, promotion
+    return replace(prepared, request=request)
+
+
+def load_project(
+    project: ProjectOptions,
+    get_settings: Callable[[str], StackSettings],
+    builds_named_images: Callable[[], bool] = lambda: True,
+) -> LoadedStack:
+    """Load a project's files, and print any warnings. Errors: ComposeError."""
+    from skep.client.compose.load import load_stack  # noqa: PLC0415 - slow to import
+
+    loaded = load_stack(
+        project.compose_files,
+        project.stack,
+        os.environ,
+        env_files=project.env_files,
+        profiles=project.profiles,
+        files=project.files,
+        environment_name=project.environment.name if project.environment else None,
+        ttl_ns=project.ttl_ns,
+        fetch_settings=get_settings,
+        builds_named_images=builds_named_images,
+    )
+    print_warnings(loaded.warnings)
+    return loaded
+
+
+def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) -> StackSettings:
+    """Return a stack's settings, with any --defaults override applied. Errors: SkepError."""
+    try:
+        settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
+    except ErrorResponse as error:
+        # A manager that is newer than its leader responds with 409.
+        if error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
+            raise
+        if requested not in (None, StackDefaults.V0_3):  # an older manager would ignore `Defaults`
+            raise SkepError(
+                f"--defaults {requested} needs Skep {requested} on all managers"
+            ) from error
+        settings = StackSettings(IsNew=_is_stack_missing(api, stack))
+    if requested is not None and settings.Defaults.level.is_below(requested.level):
+        require_level_support(api, requested.level, f"--defaults {requested}")
+    if settings.IsNew and not settings.Defaults.includes(VOLUME_HOMES) and requested is None:
+        print_warning(
+            f"the compatibility level is below 0.4.0, so the new stack {stack} gets the defaults "
+            "0.3.0: Docker's rules for `env_file`, and no home for new volumes. To avoid that, "
+            "create it with --defaults 0.4.0, which needs 0.4.0 or later on all managers, or see "
+            "`skep compatibility show`"
+        )
+    return replace(settings, Defaults=requested or settings.Defaults)
+
+
+def _is_stack_missing(api: ApiClient, stack: str) -> bool:
+    try:
+        api.call("GET", api_path("stacks", stack))
+    except ErrorResponse as error:
+        return ErrorReason.NO_SUCH_STACK in error.reasons
+    return False
+
+
+def check_stack_owner(
+    environment: Environment | None, settings: StackSettings, *, is_named: bool
+) -> None:
+    """Reject an existing stack that only has the name of the environment's. Errors: Conflict.
+
+    is_named: the command line names the stack too, which adopts one without an environment.
+    """
+    stored = settings.Environment
+    if environment is not None and not settings.IsNew and (stored or not is_named):
+        environment.check_stack(stored.Name if stored else None)
+
+
+def _choose_images(
+    api: ApiClient, options: DeployOptions, prepared: PreparedDeploy, defaults: StackDefaults
+) -> PreparedDeploy:
+    """Pin each image to the digest of a promotion, a build or a registry."""
+    from skep.client.deploy.images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
+
+    images, stack, declared = options.images, prepared.request.Spec, prepared.loaded.builds
+    names = {s.Name: get_image(s) for s in stack.Services} if images.with_registry_auth else {}
+    auth = {s: find_registry_auth(images.docker_config_dir, n) for s, n in names.items() if n}
+    lookup, builds, promotion, built = ImageLookup(api, auth), None, None, []
+    if declared or images.source:
+        from skep.client.deploy.builds import plan_builds, with_services  # noqa: PLC0415 - also slow
+        from skep.client.deploy.promotion import plan_promotion  # noqa: PLC0415 - also slow
+
+        if images.source is None:
+            builds = plan_builds(api, images, stack, declared, lookup, defaults)
+        else:
+            own = _with_commit(prepared.request, options.project, options.commit, "")
+            builds, promotion = plan_promotion(
+                api, images, stack, declared, own.Commit or own.CheckoutCommit
+            )
+        built = builds.list_services()
+        stack = with_services(stack, built)
+        print_lines(() if options.wait.quiet else builds.notes, sys.stderr)
+    get_hint = partial(_suggest_registry_auth, images)
+    stack, denied_services = pin_images(
+        api, stack, images.resolve_image, lookup, get_hint, [service.Name for service in built]
+    )
+    request = replace(
+        prepared.request,
+        Spec=stack,
+        RegistryAuth=auth,
+        DeniedServices=denied_services,
+        PromotedFrom=promotion.describe_source() if promotion else "",
+        KeepsImages=builds is not None and builds.keeps_images,
+    )
+    return PreparedDeploy(request, prepared.loaded, builds, promotion)
+
+
+def _with_commit(
+    request: StackDeployRequest, project: ProjectOptions, commit: str | None, deployed_commit: str
+) -> StackDeployRequest:
+    """Add a commit or else the checkout's, and its order relative to the deployed commit."""
+    from skep.client.checkout import compare_commits, describe_checkout  # noqa: PLC0415 - slow to import
+
+    separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+    first_file = (project.compose_files or os.environ.get("COMPOSE_FILE", "").split(separator))[0]
+    directory = Path(first_file).parent
+    if commit is not None:
+        request = replace(request, Commit=commit)
+    elif first_file != "-":
+        request = replace(request, CheckoutCommit=describe_checkout(directory))
+    order = compare_commits(directory, request.Commit or request.CheckoutCommit, deployed_commit)
+    return replace(request, CommitOrders={deployed_commit: order.value} if order else {})
+
+
+def _require_support(
+    api: ApiClient, options: DeployOptions, loaded: LoadedStack, settings: StackSettings
+) -> None:
+    """Fail if the cluster or the stack cannot give the files their meaning. Errors: SkepError."""
+    if options.data_source or loaded.environment:
+        feature = "an environment" if loaded.environment else "--data-from"
+        require_level_support(api, CompatibilityLevel.V0_5, feature)
+        check_stack_owner(
+            options.project.environment, settings, is_named=options.project.has_named_stack
+        )
+    if loaded.has_failover:
+        _require_failover_support(api, settings.Defaults)
+    if loaded.sealed:
+        require_level_support(api, CompatibilityLevel.V0_5, "a sealed secret")
+    _require_label_support(api, loaded.spec)
 
 
 def _require_failover_support(api: ApiClient, defaults: StackDefaults) -> None:
@@ -202,10 +247,10 @@ def _require_label_support(api: ApiClient, stack: StackSpec) -> None:
                 return
 
 
-def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:
+def _suggest_registry_auth(options: ImageOptions, image: str) -> str:
     """Suggest --with-registry-auth if `docker login` has stored credentials for the image."""
     with suppress(InvalidArgument):  # a broken credential helper must not stop this deploy
-        if not args.with_registry_auth and find_registry_auth(args, image):
+        if not options.with_registry_auth and find_registry_auth(options.docker_config_dir, image):
             return (
                 f"`docker login` has credentials for {image}, but only --with-registry-auth sends "
                 "them: without it, the tag is not resolved, and nodes can pull the image only with "

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from skep.client.core.deploy_progress import DONE_STATES, FAILURE_STATES, ServiceRow, format_elapsed
-from skep.client.output.formats import format_table
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import colored, escape, measure_width, truncate
 
 _HEADINGS = ("SERVICE", "STATE", "TASKS", "TIME", "PROGRESS")

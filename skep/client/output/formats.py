@@ -1,4 +1,4 @@
-"""The Docker-style --format and -q flags, and tables with aligned columns."""
+"""The Docker-style --format and -q flags."""
 
 from __future__ import annotations
 
@@ -6,27 +6,31 @@ import argparse
 import json
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Self, TypeVar
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Protocol, TypeVar
 
 import msgspec
 
-from skep.client.output.terminal import UNSAFE_CHARACTERS, escape, measure_width, print_lines
+from skep.client.output.tables import format_table
+from skep.client.output.terminal import UNSAFE_CHARACTERS, print_lines
 
 T = TypeVar("T")
 
 
-class LabeledRow(msgspec.Struct, dict=True):
-    """A row whose templates can read one label, as in docker's `{{.Label "team"}}`."""
+class OutputOptions(Protocol):
+    """How a command prints. Every parsed command line has these attributes."""
 
-    def with_labels(self, labels: Mapping[str, str]) -> Self:
-        """Attach the labels, which are no field of the row's JSON."""
-        vars(self)["labels"] = labels
-        return self
+    @property
+    def prog(self) -> str:
+        """The command's name, which begins its errors."""
 
-    def get_label(self, key: str) -> str:
-        """Return a label's value; "" if it is not set."""
-        return str(vars(self)["labels"].get(key, ""))
+    @property
+    def quiet(self) -> bool:
+        """Whether -q was given."""
+
+    @property
+    def format(self) -> str:
+        """The value of --format, or ""."""
 
 
 def add_format_flags(
@@ -78,12 +82,12 @@ def print_listing(
         print_lines(format_table([headings, *map(format_row, items)]))
 
 
-def print_object(args: argparse.Namespace, item: object, lines: Iterable[str]) -> None:
+def print_object(args: OutputOptions, item: object, lines: Iterable[str]) -> None:
     """Print an object as the given lines, or in the chosen format."""
     print_lines(format_items(args.format, [item]) if args.format else lines)
 
 
-def print_stream_item(args: argparse.Namespace, item: object, line: str) -> None:
+def print_stream_item(args: OutputOptions, item: object, line: str) -> None:
     """Print one object of a stream as the given line, or in the chosen format."""
     print_lines(format_items(args.format.removeprefix("table "), [item]) if args.format else [line])
 
@@ -115,15 +119,3 @@ def _parse_format(text: str) -> str:
 
         check_template(text)
     return re.sub(r"^table *(?=\{\{)", "table ", text)  # `docker` takes any number of spaces
-
-
-def format_table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Yield a line for each row; columns are as wide as their widest cell."""
-    escaped = [[escape(cell).replace("\t", r"\t") for cell in row] for row in rows]
-    widths = [max(map(measure_width, column)) for column in zip(*escaped, strict=True)]
-    for row in escaped:
-        cells = (
-            cell + " " * (width - measure_width(cell))
-            for cell, width in zip(row, widths, strict=True)
-        )
-        yield "   ".join(cells).rstrip()

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
 import os
 import sys
 from collections.abc import Callable, Sequence
 
-from skep.client.output.formats import print_stream_item
+from skep.client.output.formats import OutputOptions, print_stream_item
 from skep.client.output.terminal import (
     colored,
     escape,
@@ -27,10 +26,10 @@ Layout = Callable[[int, int | None], Sequence[str]]
 class Progress:
     """Progress display for a command that waits. Call `finish` when the wait is over."""
 
-    def __init__(self, args: argparse.Namespace) -> None:
-        self._args = args
-        self._is_quiet = getattr(args, "quiet", False)
-        self._is_formatted = bool(getattr(args, "format", ""))
+    def __init__(self, options: OutputOptions) -> None:
+        self._options = options
+        self._is_quiet = options.quiet
+        self._is_formatted = bool(options.format)
         self._should_redraw = is_terminal() and not self._is_quiet and not self._is_formatted
         self._state: Sequence[str] = ()
         self._layout: Layout = self._fit_state
@@ -62,7 +61,7 @@ class Progress:
         """Show the current state; with --format, print `item` whenever the lines change."""
         if self._is_formatted and lines != self._state:
             self._last_output_s = self._elapsed_s
-            print_stream_item(self._args, item, "")
+            print_stream_item(self._options, item, "")
         self.update(*lines)
 
     def log(self, *lines: str) -> None:
@@ -78,7 +77,7 @@ class Progress:
         if message != self._last_warning:
             self._last_warning = message
             self._erase()
-            print_error(f"{self._args.prog}: {message}")
+            print_error(f"{self._options.prog}: {message}")
             self._redraw()
 
     def show_elapsed(self, elapsed_s: float) -> None:
@@ -89,7 +88,7 @@ class Progress:
             self._redraw()
         elif elapsed_s - self._last_output_s >= _HEARTBEAT_S and not self._is_quiet:
             self._last_output_s = elapsed_s
-            print_error(f"{self._args.prog}: still waiting after {elapsed_s:.0f} s")
+            print_error(f"{self._options.prog}: still waiting after {elapsed_s:.0f} s")
 
     def finish(self) -> None:
         """Stop redrawing, and print the final state without truncation."""

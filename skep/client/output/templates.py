@@ -15,7 +15,7 @@ from skep.api.templates.functions import PREDEFINED
 from skep.api.templates.limits import Budget
 from skep.api.templates.log_functions import LOG_FUNCTIONS
 from skep.api.templates.values import Function, Record, Value, from_runes, to_runes, type_name
-from skep.client.output.formats import LabeledRow, format_table
+from skep.client.output.tables import LabeledRow, format_table
 
 _NAME = "--format"
 _FIELD = re.compile(r"\.([A-Za-z]\w*)")

@@ -10,7 +10,8 @@ from skep.client.command import Command
 from skep.client.commands.access.policy import GRANT_HEADINGS, add_entitlement_flag, format_grant
 from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, format_table, print_object
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import print_lines
 from skep.client.times import format_unix_time
 

@@ -11,7 +11,8 @@ from skep.api.errors import InvalidArgument
 from skep.api.types.access import AccessChange, AccessPolicy, Entitlement, Grant, Quota, ScopeStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
-from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
+from skep.client.output.formats import add_format_flags, print_listing, print_object
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import ask, can_ask, print_lines, print_warnings
 
 _PATH = "/cluster/access"

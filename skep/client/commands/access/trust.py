@@ -9,8 +9,10 @@ from skep.api.types.trust import ImageVerdict, Signer, TrustPolicy, TrustPolicyR
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.credentials import find_registry_auth
+from skep.client.docker_config import get_config_dir
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, format_table, print_object
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import print_lines, print_warnings
 
 _PATH = "/cluster/trust"
@@ -57,7 +59,7 @@ def _add_verify_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _verify(args: argparse.Namespace) -> int:
-    auth = find_registry_auth(args, args.image)
+    auth = find_registry_auth(get_config_dir(args), args.image)
     verdict = connect(args).get(
         f"{_PATH}/verdict",
         ImageVerdict,

@@ -25,7 +25,7 @@ from skep.client.command import UsageError
 from skep.client.commands.volumes.operations import follow_operations
 from skep.client.connection.api_client import DEFAULT_TIMEOUT_S, ApiClient, ErrorResponse, connect
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import format_table
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import print_lines, print_warning
 from skep.client.times import format_time, parse_since
 from skep.process.times import SECOND_NS

@@ -17,8 +17,9 @@ from skep.client.connection.api_client import ApiClient, connect
 from skep.client.connection.node import fetch_node_problems
 from skep.client.core.diagnosis import is_tunnel_finding
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, format_table, print_object
+from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.progress import Progress
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import ask, can_ask, print_lines, print_warning, print_warnings
 from skep.client.times import format_age_s
 from skep.client.waiting import add_detach_flag, add_timeout_flag, wait

@@ -13,8 +13,8 @@ from skep.api.types.cluster_stats import (
     UsageHistory,
 )
 from skep.client.commands.monitoring.top_traffic import SUMMARY_HEADINGS, format_summary
-from skep.client.output.formats import format_table
 from skep.client.output.graphs import draw_graph, find_peak
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import colored
 
 Stats = NodeStats | ServiceStats | TaskStats

@@ -22,9 +22,9 @@ from skep.client.commands.volumes.move import start_moves
 from skep.client.commands.volumes.operations import follow_operations
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import format_table
 from skep.client.output.hazards import print_hazards
 from skep.client.output.progress import Progress
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import print_error, print_lines, print_warning
 from skep.client.waiting import add_timeout_flag, parse_seconds, wait
 

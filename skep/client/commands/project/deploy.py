@@ -21,7 +21,6 @@ from skep.client.commands.stacks import deploy
 from skep.client.connection.api_client import ApiClient, api_path, share_connection
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.core.project import ProjectOutline
-from skep.client.deploy.comment import with_comment
 
 
 def _add_arguments(long_form: Command, parser: argparse.ArgumentParser) -> None:
@@ -58,7 +57,7 @@ def _define_verb(name: str, long_form: Command, *examples: str) -> Command:
         long_form,
         examples=examples,
         add_arguments=partial(_add_arguments, long_form),
-        run=with_comment(name, partial(_run, long_form)),
+        run=deploy.with_comment(name, partial(_run, long_form)),
     )
 
 

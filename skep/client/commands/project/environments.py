@@ -9,7 +9,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.stacks import StackSettings
 from skep.client.command import UsageError
 from skep.client.connection.declared_context import apply_declared_context
 from skep.client.core.environments import (
@@ -170,13 +169,6 @@ def _select(
         apply_declared_context(args, environment)
     args.stack, args.has_named_stack = environment.stack, stack is not None
     return environment
-
-
-def check_stack_owner(args: argparse.Namespace, settings: StackSettings) -> None:
-    """Reject an existing stack that only has the name of the environment's. Errors: Conflict."""
-    environment, stored = select_environment(args), settings.Environment
-    if environment is not None and not settings.IsNew and (stored or not args.has_named_stack):
-        environment.check_stack(stored.Name if stored else None)
 
 
 def _report_unused_variable(args: argparse.Namespace, file: str) -> None:

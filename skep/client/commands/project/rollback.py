@@ -1,181 +1,25 @@
-"""`skep rollback`: undo the newest change of the project's stack.
-
-It is `skep stack rollback`, except in the states in which that would undo the wrong change.
-"""
+"""`skep rollback`: undo the newest change of the project's stack."""
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Collection, Sequence
-from contextlib import suppress
-from functools import partial
 
-from skep.api.behavior_changes.v0_4 import SECOND_ROLLBACK
-from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, HURRIED_ROLLBACKS
-from skep.api.errors import Conflict, SkepError
-from skep.api.types.contents import RotationState, RotationStatus, VersionUse
-from skep.api.types.releases import build_release
-from skep.api.types.rollouts import RolloutStatus
-from skep.api.types.stacks import ROLLBACK_SUMMARY, DeployState, StackHistoryEntry, StackStatus
 from skep.client.command import Command
-from skep.client.commands.project.rollouts import fetch_rollouts
 from skep.client.commands.project.verb import add_project_flags, open_stack
-from skep.client.commands.stacks import deploy
-from skep.client.connection.api_client import ApiClient, api_path, connect
-from skep.client.connection.objects import fetch_if_allowed
-from skep.client.deploy.follow import WAIT_HELP, watch_deploy
-from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import print_object
-from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_lines, print_warning
-from skep.client.waiting import wait
-
-_SKIPPED_STATES = (DeployState.ROLLED_BACK, DeployState.SUPERSEDED)
-_UNDONE_STATES = (RotationState.ROLLING_BACK, RotationState.ROLLED_BACK)
+from skep.client.commands.stacks.flags import add_rollback_arguments, read_rollback_options
+from skep.client.connection.api_client import connect
+from skep.client.deploy.follow import WAIT_HELP
+from skep.client.deploy.undo import undo_newest_change
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
     add_project_flags(parser)
-    deploy.ROLLBACK.add_arguments(parser)
+    add_rollback_arguments(parser)
 
 
-def _roll_back(args: argparse.Namespace) -> int | None:
+def _roll_back(args: argparse.Namespace) -> int:
     with open_stack(args, "Outside a stack, run `skep service rollback`.") as stack:
-        api, revision = connect(args), stack.Revision
-        args.if_latest = revision.Number if revision and args.to is None else 0
-        if revision is not None and not revision.State.is_final:
-            can_hurry = args.now and stack.Defaults.includes(HURRIED_ROLLBACKS)
-            is_hurried = can_hurry and revision.State is DeployState.DEPLOYING and not args.dry_run
-            if _is_rollback(revision) and args.to is None and not is_hurried:
-                return _name_release(api, args, _join_rollback(api, args, stack, revision))
-            return _name_release(api, args, deploy.ROLLBACK.run(args))
-        if args.to is None:
-            if rollouts := fetch_rollouts(api, stack):
-                return _abort_rollouts(api, args, rollouts)
-            if revision is not None:
-                _check_last_result(stack, revision)
-        # With newer defaults, the manager's blocking hazard stops this rollback.
-        if args.restore_secrets is None and not stack.Defaults.includes(BLOCKING_HAZARDS):
-            _reject_failed_rotations(api, stack)
-        return _name_release(api, args, deploy.ROLLBACK.run(args))
-
-
-def _name_release(api: ApiClient, args: argparse.Namespace, exit_code: int | None) -> int | None:
-    """Print the release at which a successful rollback has ended, and return the exit code."""
-    if exit_code or args.dry_run or args.detach or args.quiet or args.format:
-        return exit_code
-    with suppress(SkepError):  # the rollback has succeeded, even if this request fails
-        history = api.get(api_path("stacks", args.stack, "revisions"), list[StackHistoryEntry])
-        if origin := _find_serving_origin(history):
-            release = build_release(origin.Number, origin.Commit, origin.Message or origin.Summary)
-            print_lines([f"Stack {args.stack} runs the release of revision {release.describe()}."])
-    return exit_code
-
-
-def _find_serving_origin(history: Sequence[StackHistoryEntry]) -> StackHistoryEntry | None:
-    """Return the revision that first deployed the serving release. `history` is newest first."""
-    origin = next((r for r in history if r.State not in _SKIPPED_STATES), None)
-    if origin is None or origin.State is not DeployState.DEPLOYED:
-        return None
-    for revision in history:
-        if origin.Summary == f"{ROLLBACK_SUMMARY}{revision.Number}":
-            origin = revision
-    return origin
-
-
-def _is_rollback(revision: StackHistoryEntry) -> bool:
-    return revision.Summary.startswith(ROLLBACK_SUMMARY)
-
-
-def _join_rollback(
-    api: ApiClient, args: argparse.Namespace, stack: StackStatus, revision: StackHistoryEntry
-) -> ExitCode:
-    """Wait for a rollback in progress. Undoing it would bring the bad release back."""
-    if args.dry_run or args.detach or not args.format:
-        line = f"The {revision.Summary} of stack {stack.Name} is already in progress."
-        print_object(args, stack, [] if args.quiet else [line])
-    if args.dry_run:
-        return ExitCode.OK
-    if args.now or args.message or args.restore_secrets is not None:
-        print_warning("the rollback continues with the flags that it was started with")
-    return ExitCode.OK if args.detach else watch_deploy(api, args, stack.Name, revision.Number)
-
-
-def _check_last_result(stack: StackStatus, revision: StackHistoryEntry) -> None:
-    """Reject a rollback that would end at the release that the previous rollback tried to leave."""
-    advice = f"choose a revision from `skep stack history {stack.Name}` with --to"
-    if not _is_rollback(revision):
-        if revision.State is DeployState.ROLLED_BACK:
-            print_warning(
-                f"revision {revision.Number} is already rolled back, so the serving release "
-                f"stays. To go further back, {advice}"
-            )
-    elif revision.State is not DeployState.DEPLOYED:
-        raise Conflict(f"the {revision.Summary} did not succeed ({revision.Reason}): {advice}")
-    elif not stack.Defaults.includes(SECOND_ROLLBACK):
-        raise Conflict(
-            f"with the defaults {stack.Defaults}, a second rollback would undo the first: {advice}"
-        )
-
-
-def _reject_failed_rotations(api: ApiClient, stack: StackStatus) -> None:
-    """Refuse to give a service, without a canary, a secret's version that it has gone back from."""
-    services = {service.Name for service in stack.Services}
-    for name in _list_rotated(api, "secret", services, "service"):
-        rotation = fetch_if_allowed(api, api_path("secrets", name, "rotation"), RotationStatus)
-        for service in rotation.Services if rotation else ():
-            if service.Service in services and service.State in _UNDONE_STATES:
-                raise Conflict(
-                    f"{service.Service} was rolled back from the newest version of secret {name}, "
-                    "and a rollback of the code may give it that version again\n"
-                    f"First undo the rotation with `skep secret rollback {name}`, or add "
-                    "--keep-secrets if that version works."
-                )
-
-
-def _abort_rollouts(
-    api: ApiClient, args: argparse.Namespace, rollouts: Sequence[RolloutStatus]
-) -> ExitCode:
-    """Abort the rollouts that a rotation or an update of a service has started."""
-    names = [rollout.Service for rollout in rollouts]
-    rotated = {kind: _list_rotated(api, kind, names, "stable") for kind in ("secret", "config")}
-    if rotated["secret"] and args.restore_secrets is False:
-        raise Conflict(
-            f"the newest change is the rotation of {', '.join(rotated['secret'])}, which "
-            "--keep-secrets would keep. To roll the code back, choose a revision with --to"
-        )
-    for rollout in rollouts:
-        status, line = rollout, f"A rollback would abort the rollout of {rollout.Service}."
-        if not args.dry_run:
-            path = api_path("services", rollout.Service, "rollout", "abort")
-            status = api.post(path, RolloutStatus, query={"revision": rollout.NewRevision})
-            line = f"{status.Service}: {status.Message}"
-        print_object(args, status, [] if args.quiet else [line])
-    for kind, rotated_names in rotated.items():
-        for name in rotated_names:
-            print_warning(
-                f"the {kind} {name} keeps its new version, also in the other services that use "
-                f"it: `skep {kind} rollback {name}` rolls it back everywhere"
-            )
-    if args.dry_run or args.detach:
-        return ExitCode.OK
-    return wait(args, partial(_poll_aborts, api, names), on_timeout="the rollback continues")
-
-
-def _list_rotated(api: ApiClient, kind: str, services: Collection[str], use: str) -> list[str]:
-    """Return the secrets or configs of which the services have an older version in this use."""
-    uses = fetch_if_allowed(api, f"/cluster/{kind}s/usage", list[VersionUse]) or ()
-    return sorted(
-        {u.Name for u in uses if u.Service in services and u.Use == use and not u.IsCurrent}
-    )
-
-
-def _poll_aborts(api: ApiClient, names: Sequence[str], progress: Progress) -> ExitCode | None:
-    """Return OK once the new tasks are gone. A global service replaces them in batches."""
-    rollouts = [api.get(api_path("services", name, "rollout"), RolloutStatus) for name in names]
-    pending = [r for r in rollouts if r.IsStale or (r.State == "aborted" and r.NewTasks)]
-    progress.update(*(f"{r.Service}: {r.NewTasks} new tasks still run" for r in pending))
-    return None if pending else ExitCode.OK
+        return undo_newest_change(connect(args), stack, read_rollback_options(args))
 
 
 ROLLBACK = Command(

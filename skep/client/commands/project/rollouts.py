@@ -1,4 +1,4 @@
-"""`skep promote`, and the look-up of a stack's rollouts."""
+"""`skep promote`."""
 
 from __future__ import annotations
 
@@ -13,21 +13,16 @@ from skep.client.command import Command, UsageError
 from skep.client.commands.project.lookup import require_service
 from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.rollouts.watch import watch_rollout
+from skep.client.commands.stacks.flags import add_stable_flag, read_wait_options
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.core.promotion import check_new_tasks, select_promotions
-from skep.client.deploy.follow import add_stable_flag, watch_deploy
+from skep.client.deploy.follow import watch_deploy
+from skep.client.deploy.undo import fetch_rollouts
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.waiting import add_detach_flag, add_timeout_flag
 
 _MIN_TIMEOUT_S = 0.001
-
-
-def fetch_rollouts(api: ApiClient, stack: StackStatus) -> list[RolloutStatus]:
-    """Return a stack's rollouts in progress, with the checks that only the leader knows."""
-    names = {service.Name for service in stack.Services}
-    names &= {rollout.Service for rollout in api.get("/cluster/rollouts", list[RolloutStatus])}
-    return [api.get(api_path("services", name, "rollout"), RolloutStatus) for name in sorted(names)]
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -91,7 +86,7 @@ def _wait(
             args.timeout = max(args.timeout - (time.monotonic() - started_s), _MIN_TIMEOUT_S)
     if in_deploy and stack.Revision is not None:
         args.until_paused = not args.until_stable
-        return watch_deploy(api, args, stack.Name, stack.Revision.Number)
+        return watch_deploy(api, read_wait_options(args), stack.Name, stack.Revision.Number)
     return ExitCode.OK
 
 

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 
 from skep.api.types.releases import StackRelease
 from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
-from skep.client.output.formats import format_table
+from skep.client.output.tables import format_table
 from skep.client.times import format_time
 
 

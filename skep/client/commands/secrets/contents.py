@@ -18,7 +18,8 @@ from skep.client.connection.objects import list_objects
 from skep.client.core.listing_rows import format_age, split_numbers
 from skep.client.exit_codes import ExitCode
 from skep.client.filters import group_filters
-from skep.client.output.formats import LabeledRow, print_listing
+from skep.client.output.formats import print_listing
+from skep.client.output.tables import LabeledRow
 from skep.client.output.terminal import print_error, print_lines
 
 # Maps the fields of each listing to their headings.

@@ -9,7 +9,8 @@ from functools import partial
 from skep.api.types.autoscale import AutoscalerStatus, MetricStatus, format_load
 from skep.client.command import Command
 from skep.client.connection.api_client import api_path, connect
-from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
+from skep.client.output.formats import add_format_flags, print_listing, print_object
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import colored
 from skep.client.times import format_time
 

@@ -15,7 +15,7 @@ from skep.api.types.revisions import ServiceRevision
 from skep.api.types.services import Service, ServiceUpdateResponse
 from skep.client.command import Command
 from skep.client.commands.rollouts.watch import add_wait_flags, is_waiting, watch_rollback
-from skep.client.commands.stacks.secrets import add_secret_flags
+from skep.client.commands.stacks.flags import add_secret_flags
 from skep.client.connection.api_client import ApiClient, api_path, connect
 from skep.client.connection.node import is_change_disabled, require_flag_support
 from skep.client.core.spec_changes import describe_changes

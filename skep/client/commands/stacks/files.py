@@ -7,16 +7,11 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
-from collections.abc import Callable, Iterator
-from http import HTTPStatus
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import msgspec
 
-from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.errors import SkepError
-from skep.api.reasons.errors import ErrorReason
 from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
 from skep.client.command import Command
 from skep.client.commands.project.environments import (
@@ -25,14 +20,10 @@ from skep.client.commands.project.environments import (
     open_project_files,
     select_environment,
 )
-from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
-from skep.client.connection.node import require_level_support
+from skep.client.deploy.options import ProjectOptions
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import print_hazards
-from skep.client.output.terminal import print_lines, print_warning, print_warnings
-
-if TYPE_CHECKING:
-    from skep.client.compose.load import LoadedStack
+from skep.client.output.terminal import print_lines, print_warnings
 
 
 def add_file_arguments(parser: argparse.ArgumentParser) -> None:
@@ -88,62 +79,19 @@ def _parse_defaults(text: str) -> StackDefaults:
     return StackDefaults(text)
 
 
-def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) -> StackSettings:
-    """Return a stack's settings, with any --defaults override applied. Errors: SkepError."""
-    try:
-        settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
-    except ErrorResponse as error:
-        # A manager that is newer than its leader responds with 409.
-        if error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
-            raise
-        if requested not in (None, StackDefaults.V0_3):  # an older manager would ignore `Defaults`
-            raise SkepError(
-                f"--defaults {requested} needs Skep {requested} on all managers"
-            ) from error
-        settings = StackSettings(IsNew=_is_stack_missing(api, stack))
-    if requested is not None and settings.Defaults.level.is_below(requested.level):
-        require_level_support(api, requested.level, f"--defaults {requested}")
-    if settings.IsNew and not settings.Defaults.includes(VOLUME_HOMES) and requested is None:
-        print_warning(
-            f"the compatibility level is below 0.4.0, so the new stack {stack} gets the defaults "
-            "0.3.0: Docker's rules for `env_file`, and no home for new volumes. To avoid that, "
-            "create it with --defaults 0.4.0, which needs 0.4.0 or later on all managers, or see "
-            "`skep compatibility show`"
-        )
-    return msgspec.structs.replace(settings, Defaults=requested or settings.Defaults)
-
-
-def _is_stack_missing(api: ApiClient, stack: str) -> bool:
-    try:
-        api.call("GET", api_path("stacks", stack))
-    except ErrorResponse as error:
-        return ErrorReason.NO_SUCH_STACK in error.reasons
-    return False
-
-
-def load_from_arguments(
-    args: argparse.Namespace,
-    get_settings: Callable[[str], StackSettings],
-    builds_named_images: Callable[[], bool] = lambda: True,
-) -> LoadedStack:
-    """Load the stack given on the command line, and print any warnings. Errors: ComposeError."""
-    from skep.client.compose.load import load_stack  # noqa: PLC0415 - slow to import
-
-    environment = select_environment(args)
-    loaded = load_stack(
-        args.compose_file,
-        args.stack,
-        os.environ,
+def read_project_options(args: argparse.Namespace) -> ProjectOptions:
+    """Return the options that select the files and the stack. Errors: SkepError."""
+    environment = select_environment(args)  # it sets the stack, and may add env files
+    return ProjectOptions(
+        stack=args.stack,
+        files=open_project_files(args),
+        compose_files=args.compose_file,
         env_files=args.env_file,
         profiles=args.profile,
-        files=open_project_files(args),
-        environment_name=environment.name if environment else None,
+        environment=environment,
+        has_named_stack=getattr(args, "has_named_stack", False),
         ttl_ns=args.ttl_ns,
-        fetch_settings=get_settings,
-        builds_named_images=builds_named_images,
     )
-    print_warnings(loaded.warnings)
-    return loaded
 
 
 def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
@@ -157,7 +105,10 @@ def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _print_config(args: argparse.Namespace) -> None:
-    loaded = load_from_arguments(args, lambda _: StackSettings(Defaults=args.defaults, IsNew=True))
+    from skep.client.deploy.request import load_project  # noqa: PLC0415 - slow to import
+
+    settings = StackSettings(Defaults=args.defaults, IsNew=True)
+    loaded = load_project(read_project_options(args), lambda _: settings)
     print_hazards(loaded.hazards)
     for build in (build for build in loaded.builds.values() if build.is_active):
         # A registry may provide a named image, and then its build does not matter.

@@ -11,7 +11,7 @@ from skep.api.errors import SkepError, Unavailable
 from skep.api.ids import short_id
 from skep.api.types.logs import StackLogLine
 from skep.client.command import Command, UsageError
-from skep.client.commands.stacks.show import add_stack_argument
+from skep.client.commands.stacks.flags import add_stack_argument
 from skep.client.connection.api_client import ApiClient, api_path, connect
 from skep.client.core.log_tail import skip_surplus
 from skep.client.output.formats import add_format_flags, print_stream_item

@@ -1,71 +1,18 @@
-"""Flags and output formatting for a stack revision's notes: its message, commit and images."""
+"""Format a stack revision's notes: its message, commit and images."""
 
 from __future__ import annotations
 
-import argparse
-import os
 import re
 from collections.abc import Iterator, Sequence
-from pathlib import Path
-
-from msgspec.structs import replace
 
 from skep.api.types.stacks import (
     DIRTY_SUFFIX,
-    MAX_MESSAGE_LENGTH,
-    StackDeployRequest,
     StackHistoryEntry,
 )
 
 _HASH = re.compile(rf"([0-9a-f]{{12}})[0-9a-f]{{28,52}}({DIRTY_SUFFIX})?")
 _MAX_SUBJECT_LENGTH = 72
 _MAX_IMAGES = 3
-
-
-def add_message_flag(parser: argparse.ArgumentParser) -> None:
-    """Add the -m/--message flag."""
-    parser.add_argument(
-        "-m",
-        "--message",
-        type=_parse_text,
-        default="",
-        metavar="TEXT",
-        help=f"a note for `skep stack history`, of at most {MAX_MESSAGE_LENGTH} characters",
-    )
-
-
-def add_commit_flag(parser: argparse.ArgumentParser) -> None:
-    """Add --commit."""
-    parser.add_argument(
-        "--commit",
-        type=_parse_text,
-        help='the commit to record, or "" for none (default: HEAD of the compose file\'s checkout)',
-    )
-
-
-def _parse_text(text: str) -> str:
-    try:
-        text.encode()
-    except UnicodeEncodeError:
-        raise argparse.ArgumentTypeError("it is not valid UTF-8") from None
-    return text.strip()
-
-
-def with_commit(
-    request: StackDeployRequest, args: argparse.Namespace, deployed_commit: str
-) -> StackDeployRequest:
-    """Add --commit or else the checkout's commit, and its order relative to the deployed commit."""
-    from skep.client.checkout import compare_commits, describe_checkout  # noqa: PLC0415 - slow to import
-
-    separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
-    first_file = (args.compose_file or os.environ.get("COMPOSE_FILE", "").split(separator))[0]
-    directory = Path(first_file).parent
-    if args.commit is not None:
-        request = replace(request, Commit=args.commit)
-    elif first_file != "-":
-        request = replace(request, CheckoutCommit=describe_checkout(directory))
-    order = compare_commits(directory, request.Commit or request.CheckoutCommit, deployed_commit)
-    return replace(request, CommitOrders={deployed_commit: order.value} if order else {})
 
 
 def format_notes(revision: StackHistoryEntry) -> Iterator[str]:

@@ -17,7 +17,6 @@ from skep.api.types.tasks import Task
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.environments import (
     add_environment_flag,
-    check_stack_owner,
     select_environment,
 )
 from skep.client.commands.stacks.files import add_file_flags
@@ -40,6 +39,7 @@ from skep.client.connection.objects import (
     has_container,
     list_objects,
 )
+from skep.client.deploy.request import check_stack_owner
 from skep.client.exit_codes import ExitCode
 from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_error, print_lines
@@ -66,9 +66,10 @@ def _select_stacks(args: argparse.Namespace) -> list[str]:
     if len(args.stacks) > 1:
         raise UsageError("--env selects one stack: leave out the other names")
     args.stack = args.stacks[0] if args.stacks else None
-    select_environment(args)
+    environment = select_environment(args)
     api = share_connection(args)
-    check_stack_owner(args, api.get(api_path("stacks", args.stack, "settings"), StackSettings))
+    settings = api.get(api_path("stacks", args.stack, "settings"), StackSettings)
+    check_stack_owner(environment, settings, is_named=bool(args.stacks))
     return [args.stack]
 
 

@@ -17,6 +17,12 @@ from skep.api.types.stacks import (
     WatchState,
 )
 from skep.client.command import Command, UsageError
+from skep.client.commands.stacks.flags import (
+    add_stable_flag,
+    add_stack_argument,
+    add_wait_flags,
+    read_wait_options,
+)
 from skep.client.commands.stacks.notes import format_note_cells, format_notes
 from skep.client.connection.api_client import api_path, connect
 from skep.client.deploy.environment_status import (
@@ -26,22 +32,15 @@ from skep.client.deploy.environment_status import (
 )
 from skep.client.deploy.follow import (
     WAIT_HELP,
-    add_stable_flag,
-    add_wait_flags,
     watch_deploy,
 )
 from skep.client.deploy.format import format_result, format_service_state
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
+from skep.client.output.formats import add_format_flags, print_listing, print_object
 from skep.client.output.hints import format_hints
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import is_terminal, print_error
 from skep.client.times import format_time
-
-
-def add_stack_argument(parser: argparse.ArgumentParser) -> None:
-    """Add the argument that names a stack. A daily verb has --stack instead."""
-    if not parser.get_default("is_daily_verb"):
-        parser.add_argument("stack", metavar="STACK", help="name of the stack")
 
 
 def _list_stacks(args: argparse.Namespace) -> None:
@@ -150,7 +149,7 @@ def _show_status(args: argparse.Namespace) -> int:
     if args.watch or args.until_paused or args.until_stable or args.timeout is not None:
         if number:  # the wait would mistake a missing revision for a removed stack
             api.get(path, StackStatus, query=query)
-        return watch_deploy(api, args, args.stack, number)
+        return watch_deploy(api, read_wait_options(args), args.stack, number)
     status = api.get(path, StackStatus, query=query)
     state = "none" if status.Revision is None else status.Revision.State
     print_object(args, status, [state] if args.quiet else format_status(status))

@@ -28,7 +28,8 @@ from skep.client.connection.api_client import ApiClient, connect
 from skep.client.connection.node import is_change_disabled
 from skep.client.core.listing_rows import format_age
 from skep.client.filters import add_filter_flag, group_filters
-from skep.client.output.formats import add_format_flags, format_table, print_listing
+from skep.client.output.formats import add_format_flags, print_listing
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import ask, print_lines, print_warning
 
 _HEADINGS = ("NAME", "SIZE", "SERVICES", "HOME", "COPIES", "LAST BACKUP")

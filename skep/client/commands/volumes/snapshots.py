@@ -20,7 +20,7 @@ from skep.client.commands.volumes.restore import add_repository_flag
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.exit_codes import ExitCode
 from skep.client.machines.plan import add_plan_flags, confirm_plan
-from skep.client.output.formats import format_table
+from skep.client.output.tables import format_table
 from skep.client.output.terminal import print_lines
 from skep.client.times import format_time
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import base64
 import json
 import os
@@ -12,6 +11,7 @@ import pytest
 
 from skep.api.errors import InvalidArgument
 from skep.client import credentials
+from skep.client.docker_config import get_default_config_dir
 
 HUB = "https://index.docker.io/v1/"
 HELPER = """#!/bin/sh
@@ -34,7 +34,7 @@ def _helper(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def find(directory: Path, config: object, image: str) -> object:
     (directory / "config.json").write_text(json.dumps(config))
-    header = credentials.find_registry_auth(argparse.Namespace(docker_config=None), image)
+    header = credentials.find_registry_auth(get_default_config_dir(), image)
     return header and json.loads(base64.urlsafe_b64decode(header))
 
 

@@ -1,7 +1,7 @@
 """Builds against managers of an older release, or at an older level."""
 
-from argparse import Namespace
 from contextlib import closing
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -12,6 +12,7 @@ from skep.client.connection.api_client import ApiClient
 from skep.client.core.endpoint import parse_endpoint
 from skep.client.deploy.builds import plan_builds
 from skep.client.deploy.images import ImageLookup
+from skep.client.deploy.options import ImageOptions
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 from tests.unit.skep.client.compose.conftest import Folder
 
@@ -53,7 +54,7 @@ def plan(folder, scripted_daemon):
             "/cluster/compatibility": {"Level": level},
             "/stacks/shop/builds/plan": msgspec.to_builtins([planned] * len(loaded.builds)),
         }
-        args = Namespace(pull=False, no_cache=False, build=True, resolve_image="always")
+        args = ImageOptions(docker_config_dir=Path(), build=True)
         with closing(ApiClient(parse_endpoint(scripted_daemon.url))) as api:
             lookup = ImageLookup(api, {})
             return plan_builds(api, args, loaded.spec, loaded.builds, lookup, StackDefaults.V0_4)

@@ -5,13 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from manager.stacks.deploy import DeployInProgress, JobInProgress
 from manager.state.objects.stack import StackRevision
 from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.client import waiting
-from skep.client.commands.stacks import deploy as stack_deploy
 from skep.client.compose.load import LoadedStack
+from skep.client.deploy import flow
+from skep.client.deploy.request import PreparedDeploy
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 from tests.unit.skep.client.deploy.test_follow import status
 
@@ -26,9 +28,14 @@ DEPLOYING = status("deploying", "starting")
 def _skip_files(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     request = StackDeployRequest(Spec=StackSpec(Name="shop"))
     loaded = LoadedStack(request.Spec, ())
-    monkeypatch.setattr(stack_deploy, "build_request", lambda *_: (request, loaded, None, None))
+
+    def prepare(_api, options):
+        return PreparedDeploy(replace(request, Replace=options.replace), loaded)
+
+    monkeypatch.setattr(flow, "prepare_deploy", prepare)
     monkeypatch.setattr(waiting, "_POLL_S", 0)
     monkeypatch.chdir(tmp_path)
+    Path("compose.yaml").write_text("services: {}")
 
 
 def test_queued_deploy_waits_for_each_deploy_that_is_ahead(

@@ -66,7 +66,7 @@ def test_each_redraw_erases_the_lines_before_it_and_the_end_shows_all_services(
 ) -> None:
     monkeypatch.setattr(progress, "is_terminal", lambda: True)
     monkeypatch.setattr(os, "get_terminal_size", lambda *_: os.terminal_size((80, 6)))
-    display = progress.Progress(argparse.Namespace())
+    display = progress.Progress(argparse.Namespace(quiet=False, format=""))
 
     for _ in range(2):
         display.draw(partial(format_deploy_table, MANY, []))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from skep.client.commands.project import rollback
+from skep.client.deploy import undo
 from tests.unit.manager.stacks.harness import CANARY, Shop
 from tests.unit.skep.client.commands.project.harness import Project
 
@@ -164,13 +164,13 @@ def test_history_describes_an_aborted_revision_by_its_changes(project: Project) 
 
 @pytest.mark.slow
 def test_simultaneous_rollbacks_do_not_undo_each_other(project, shop, monkeypatch) -> None:
-    fetch_rollouts = rollback.fetch_rollouts
+    fetch_rollouts = undo.fetch_rollouts
 
     def let_another_user_go_first(*arguments):
         project.skep("stack rollback --detach shop")
         return fetch_rollouts(*arguments)
 
-    monkeypatch.setattr(rollback, "fetch_rollouts", let_another_user_go_first)
+    monkeypatch.setattr(undo, "fetch_rollouts", let_another_user_go_first)
 
     assert "revision 3 (rollback to" in project.skep("rollback", 1)
     assert (shop.settle(), project.images) == ("deployed", {"v1"})
