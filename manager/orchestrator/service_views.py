@@ -47,6 +47,7 @@ from manager.state.queries.volume_operations import list_claim_operations
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.behavior_changes.v0_4 import LAST_TASKS_IN_DRAINS, SAFE_UPDATES, UNSCHEDULABLE_UPDATES
 from skep.api.behavior_changes.v0_5 import STAND_INS
+from skep.api.behavior_changes.v0_6 import MONITORED_DELAYS
 from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
@@ -111,6 +112,7 @@ def build_service_view(
         stops_without_node=not uses_safe_updates
         and is_change_disabled(view, UNSCHEDULABLE_UPDATES),
         drains_last_task=is_change_disabled(view, LAST_TASKS_IN_DRAINS),
+        monitors_delay=not is_change_disabled(view, MONITORED_DELAYS),
         has_new_defaults=uses_new_defaults,
         defaults_to_start_first=uses_safe_updates and starts_first_by_default(view, service),
         waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),

@@ -13,14 +13,16 @@ from manager.loops.delay_queue import DelayQueue
 from manager.orchestrator.core.canaries import list_rollout_nodes
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import get_side_key
-from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.failures import ReleaseContext, record_slots
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.loop import is_equivalent_for_tasks
+from manager.releases.evidence import ReleaseEvidence
+from manager.releases.judge import judge
+from manager.releases.policies import CANARY
 from manager.rollouts.analysis.core.connections import ConnectionReports
 from manager.rollouts.analysis.core.outcomes import combine_verdicts
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
-from manager.rollouts.core.failures import find_failed_tasks, has_failed_since
 from manager.rollouts.core.machine import TaskCounts, advance, has_step_elapsed
 from manager.rollouts.core.release import find_blocker
 from manager.rollouts.routing_waits import OverlayConfirmations, RoutingWaits
@@ -39,7 +41,6 @@ from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import group_tasks, select_slots
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
-from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import Placement, TaskState
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
@@ -137,7 +138,8 @@ class RolloutLoop:
         # A step of no duration begins and ends in one call.
         may_end = rollout.steps[rollout.step].hold_ns == 0 or has_step_elapsed(rollout, now_ns)
         blocker = find_blocker(view, rollout, now_ns) if may_end else ""
-        counts = replace(count_tasks(view, rollout), requests=request_verdict, blocker=blocker)
+        counts = count_tasks(view, rollout, now_ns)
+        counts = replace(counts, requests=request_verdict, blocker=blocker)
         counts = replace(counts, is_routing_pending=self._routing.is_pending(rollout, counts))
         advanced, due_ns = advance(rollout, counts, now_ns)
         self._queue.cool_down(service_id, started_s, self._clock.now_s())
@@ -159,15 +161,9 @@ def _is_irrelevant_node_update(event: StoreEvent) -> bool:
     return old is not None and is_equivalent_for_tasks(old, event.object)
 
 
-def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
-    """Count a rollout's replicas and ready canary tasks; report a failure if too many failed.
-
-    The update policy's MaxFailureRatio sets how many may fail; by default, none.
-    """
+def count_tasks(view: View, rollout: Rollout, now_ns: int) -> TaskCounts:
+    """Count a rollout's replicas and ready canary tasks, and judge the canary's failures."""
     service = view.services.require(rollout.id)
-    failing = select_slots(view, service.id, has_failed_since, rollout.attempt_started_ns)
-    failing_canaries, _ = split_canary_and_stable(view, service, failing)
-    failed = find_failed_tasks(failing_canaries, rollout.attempt_started_ns)
     if rollout.is_global:
         canary_tasks, _ = split_canary_and_stable(view, service)
         node_ids = {
@@ -176,16 +172,30 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
         }
         replicas = len(node_ids)
         ready = len(node_ids & {task.node_id for task in canary_tasks if is_target(task)})
-        # A task that was stopped by the constraint enforcer does not count as a failure.
-        failed = [task for task in failed if TaskReason.CONSTRAINTS_NOT_MET not in task.reasons]
     else:
         replicas, ready = get_replicas(service.spec), _count_ready_canaries(view, service)
-    ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
-    failure = ""
-    if len({get_slot_key(task) for task in failed}) > ratio * desired_canaries(rollout, replicas):
-        first = min(failed, key=lambda task: task.ended_ns)
-        failure = f"{first.name} failed: {first.status.Err or first.status.Message}"
+    failure = _find_failure(view, service, rollout, replicas, now_ns)
     return TaskCounts(replicas=replicas, ready=ready, failure=failure)
+
+
+def _find_failure(
+    view: View, service: Service, rollout: Rollout, replicas: int, now_ns: int
+) -> str:
+    context = ReleaseContext(since_ns=rollout.attempt_started_ns)
+    failing = select_slots(view, service.id, _has_failed_since, context.since_ns)
+    canaries, _ = split_canary_and_stable(view, service, failing)
+    evidence = ReleaseEvidence(
+        now_ns=now_ns,
+        slot_count=desired_canaries(rollout, replicas),
+        max_failure_ratio=update_policy(service.spec, is_rollback=False).max_failure_ratio,
+        slots=record_slots(canaries, context, now_ns),
+    )
+    failure = judge(evidence, CANARY).failure
+    return "" if failure is None else f"{failure.task} failed: {failure.error}"
+
+
+def _has_failed_since(task: Task, since_ns: int) -> bool:
+    return task.status.State in (TaskState.FAILED, TaskState.REJECTED) and task.ended_ns >= since_ns
 
 
 def _count_ready_canaries(view: View, service: Service) -> int:

@@ -188,7 +188,7 @@ def judge_service(cluster: Operator) -> list[object]:
     return [
         assess_tasks(view, revision, service, progress, now_ns),
         judge_crashes(view, revision, service, now_ns),
-        rollout and (count_tasks(view, rollout), describe_wait(view, service, rollout)),
+        rollout and (count_tasks(view, rollout, now_ns), describe_wait(view, service, rollout)),
         has_started(view, service),
         *(meets_condition(view, service, condition) for condition in Condition),
     ]

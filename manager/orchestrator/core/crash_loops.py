@@ -62,7 +62,12 @@ def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
 
 def summarize_error(task: Task) -> str:
     """Return a failed task's error as `CrashCount.error` stores it, so that the two compare."""
-    return sanitize_line(task.status.Err or task.status.State.value, _MAX_ERROR_LENGTH)
+    return shorten_error(task.status.Err or task.status.State.value)
+
+
+def shorten_error(error: str) -> str:
+    """Return an error as one line of the length that `CrashCount.error` stores."""
+    return sanitize_line(error, _MAX_ERROR_LENGTH)
 
 
 def _get_recent(task: Task) -> tuple[Crash, ...]:

@@ -13,14 +13,17 @@ from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.orchestrator.core.reload_progress import (
     get_ready_ns,
     get_reload_error,
-    has_reload_failed,
     is_reloading,
 )
+from manager.releases.evidence import ReleaseEvidence, SlotRecord, TaskFailure
+from manager.releases.judge import judge
+from manager.releases.policies import UPDATE
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_temporarily_down
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.guards import describe_kept_guards, keep_guards
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import from_api_time, to_api_time
@@ -45,7 +48,7 @@ class RunningUpdate(Struct, frozen=True):
         """Return whether an updated task still runs after the update delay and monitor period."""
         until_ns = get_ready_ns(task) + max(self.policy.delay_ns, self.policy.monitor_ns)
         is_running = task.status.State is TaskState.RUNNING and not is_reloading(task)
-        return is_running and until_ns <= draft.now_ns and not _failed_early(task, self.policy)
+        return is_running and until_ns <= draft.now_ns and not has_failed_early(task, self.policy)
 
 
 def get_running_update(service: Service) -> RunningUpdate | None:
@@ -62,14 +65,14 @@ class UpdateProgress(Struct, frozen=True):
 
     busy:              the number of slots whose new task is still starting.
     delayed:           the number of slots that are within `--update-delay`.
-    failed:            the new tasks that ended within `--update-monitor`.
+    failed:            the slots whose new task has failed.
     updated:           the number of slots that have a new task.
     monitor_until_ns:  when the last `--update-monitor` period ends.
     """
 
     busy: int
     delayed: int
-    failed: list[Task]
+    failed: tuple[SlotRecord, ...]
     updated: int
     monitor_until_ns: int
 
@@ -80,7 +83,7 @@ def measure_progress(
     """Return the progress of the update that began at `started_ns`."""
     busy = delayed = 0
     updated = len(draft.omitted.updated)
-    monitor_until_ns = 0
+    monitor_ns, monitor_until_ns = _get_monitor_ns(draft, policy), 0
     failed = []
     for key, tasks in draft.slots().items():
         task = _find_task_created_by_update(draft, tasks, started_ns)
@@ -93,11 +96,16 @@ def measure_progress(
             continue
         if draft.wait_until(task_started_ns + policy.delay_ns):
             delayed += 1
-        if _failed_early(task, policy):
-            failed.append(task)
+        if failure := _find_failure(task):
+            failed.append(SlotRecord(key, (failure,)))
         elif task.status.State is TaskState.RUNNING:
-            monitor_until_ns = max(monitor_until_ns, task_started_ns + policy.monitor_ns)
-    return UpdateProgress(busy, delayed, failed, updated, monitor_until_ns)
+            monitor_until_ns = max(monitor_until_ns, task_started_ns + monitor_ns)
+    return UpdateProgress(busy, delayed, tuple(failed), updated, monitor_until_ns)
+
+
+def _get_monitor_ns(draft: ServiceDraft, policy: UpdateSettings) -> int:
+    """Return how long a new task is monitored. As in Docker, a longer delay extends the period."""
+    return max(policy.monitor_ns, policy.delay_ns if draft.view.monitors_delay else 0)
 
 
 def _is_unreachable(draft: ServiceDraft, key: SlotKey, task: Task) -> bool:
@@ -131,12 +139,29 @@ def _has_ended(task: Task) -> bool:
     return task.status.State in _EXITED_STATES
 
 
-def _failed_early(task: Task, policy: UpdateSettings) -> bool:
-    if task.reload is not None:
-        return has_reload_failed(task, policy.monitor_ns)
-    if not _has_ended(task) or has_completed(task):
-        return False
-    return not task.running_ns or task.ended_ns - task.running_ns <= policy.monitor_ns
+def has_failed_early(task: Task, policy: UpdateSettings) -> bool:
+    """Return whether a new or reloaded task has failed within its delay or monitor period."""
+    failure = _find_failure(task)
+    return failure is not None and failure.run_ns <= max(policy.monitor_ns, policy.delay_ns)
+
+
+def _find_failure(task: Task) -> TaskFailure | None:
+    """Return how an update's task has failed, in its start, in its reload, or since then."""
+    if task.reload is None:
+        failed_ns = task.ended_ns
+        has_failed = _has_ended(task) and not has_completed(task)
+    else:
+        failed_ns = task.reload.failed_ns or task.ended_ns
+        has_failed = bool(failed_ns) and TaskReason.NODE_RESTARTED not in task.reasons
+    if not has_failed:
+        return None
+    return TaskFailure(
+        task=task.id,
+        error=get_reload_error(task) or task.status.Err,
+        first_ns=failed_ns,
+        last_ns=failed_ns,
+        run_ns=failed_ns - get_ready_ns(task),
+    )
 
 
 def handle_failures(
@@ -147,11 +172,18 @@ def handle_failures(
     status: UpdateStatus,
 ) -> bool:
     """Pause the update or roll it back if too many of its tasks failed; return whether it did."""
-    total = progress.updated + dirty_count
-    ratio = len(progress.failed) / total if total else 0.0
-    if ratio <= policy.max_failure_ratio or policy.action is FailureAction.CONTINUE:
+    evidence = ReleaseEvidence(
+        now_ns=draft.now_ns,
+        slot_count=progress.updated + dirty_count,
+        max_failure_ratio=policy.max_failure_ratio,
+        monitor_ns=_get_monitor_ns(draft, policy),
+        slots=progress.failed,
+    )
+    failure = judge(evidence, UPDATE).failure
+    if failure is None or policy.action is FailureAction.CONTINUE:
         return False
-    cause = f"due to failure or early termination of task {_describe_task(progress.failed[-1])}"
+    task = f"{failure.task}: {failure.error}" if failure.error else failure.task
+    cause = f"due to failure or early termination of task {task}"
     service = draft.service
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     if is_rollback:
@@ -185,9 +217,3 @@ def _plan_rollback(
         Message="; ".join([f"{_ROLLED_BACK_MESSAGE} {cause}", *notes]),
     )
     return RollBack(service.id, rollback_status)
-
-
-def _describe_task(task: Task) -> str:
-    """Return a task's id and, if its node reported one, the reason for its failure."""
-    reason = get_reload_error(task) or task.status.Err
-    return f"{task.id}: {reason}" if reason else task.id

@@ -3,7 +3,7 @@
 A slot is the position of one replica. `--update-order` decides whether the old task stops first or
 the new task starts first; either way, the old task runs until the new one can start (handover.py).
 A slot counts toward the parallelism while its new task starts, and then for `--update-delay`.
-A task that ends within `--update-monitor` of its start is a failure, which can trigger
+A task that ends within that delay or `--update-monitor` is a failure, which can trigger
 `--update-failure-action`. A task that only needs new secrets may be reloaded instead, and then
 counts as its own replacement.
 

@@ -44,6 +44,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
                          room, or meets no node's constraints.
     drains_last_task:    the compatibility level lets a drain stop the last available task, although
                          its replacement has no node.
+    monitors_delay:      the compatibility level extends an update's monitor period to its delay.
     has_new_defaults:    the service's stack uses the 0.4.0 defaults.
     defaults_to_start_first:
                          updates are start-first unless the service sets an order.
@@ -85,6 +86,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     may_hand_over: bool = True
     stops_without_node: bool = False
     drains_last_task: bool = False
+    monitors_delay: bool = True
     has_new_defaults: bool = False
     defaults_to_start_first: bool = False
     waits_for_ports: bool = False

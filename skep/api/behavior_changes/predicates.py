@@ -48,8 +48,10 @@ from skep.api.types.containers import Mount
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.times import SECOND_NS
 
 _CLUSTER: Final = "the cluster"
+_DEFAULT_MONITOR_NS: Final = 5 * SECOND_NS
 
 
 def has_rollouts(spec: ServiceSpec) -> bool:
@@ -266,6 +268,12 @@ def has_default_retries(spec: ServiceSpec) -> bool:
 def has_default_drain(spec: ServiceSpec) -> bool:
     """Return whether a service behind the gateway leaves its drain time at the default."""
     return is_behind_gateway(spec) and not HTTP_DRAIN.is_set(spec.Labels)
+
+
+def has_delay_beyond_monitor(spec: ServiceSpec) -> bool:
+    """Return whether a service's updates or rollbacks have a delay above their monitor period."""
+    configs = filter(None, (spec.UpdateConfig, spec.RollbackConfig))
+    return any(config.Delay > (config.Monitor or _DEFAULT_MONITOR_NS) for config in configs)
 
 
 def has_path_route(spec: ServiceSpec) -> bool:

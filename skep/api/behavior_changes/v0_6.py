@@ -25,3 +25,9 @@ DRAIN_IN_OUTAGE: Final = _gated(
     "delays it by up to two seconds",
     affects=services(predicates.has_default_drain),
 )
+MONITORED_DELAYS: Final = _gated(
+    "an update whose delay is longer than its monitor period",
+    "ignores a task that fails after the monitor period, and ends without a last delay",
+    "monitors each task, also the last, until the delay has passed, as Docker does",
+    affects=services(predicates.has_delay_beyond_monitor),
+)

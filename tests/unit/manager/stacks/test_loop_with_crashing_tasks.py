@@ -11,9 +11,12 @@ from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.overview import build_overview
 from manager.state.objects.task import Task
 from manager.tasks.core.index import TaskIndex
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.overview import Finding
+from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
+from skep.process.times import SECOND_NS
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
 from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
@@ -162,3 +165,22 @@ def test_failed_deploy_names_the_node_with_the_full_disk(shop: Shop) -> None:
 
     (line,) = shop.revision.Errors
     assert line.endswith(" on host-w2: no space left on device: the data root is full")
+
+
+@pytest.mark.parametrize("mode", [ONE, replicas(2)])
+@pytest.mark.parametrize(
+    ("level", "state"),
+    [(CompatibilityLevel.V0_5, "completed"), (CompatibilityLevel.V0_6, "rollback_completed")],
+)
+def test_crash_within_the_delay_fails_an_update_from_level_0_6(shop: Shop, mode, level, state):
+    update = UpdateConfig(
+        Parallelism=1, Delay=20 * SECOND_NS, Monitor=2 * SECOND_NS, FailureAction="rollback"
+    )
+    shop.set_level(level)
+    plan_exit(shop, 7)
+    shop.deploy(stack(service("worker", mode=mode, update=update)))
+
+    shop.update("worker", service("worker", SLOW, mode, update=update))
+    shop.wait(60)
+
+    assert shop.get("worker").update_status.State == state

@@ -199,8 +199,12 @@ def test_failures_up_to_max_failure_ratio_are_tolerated() -> None:
     assert (world.status, len(world.running("b"))) == ("completed", 4)
 
 
-def test_failure_after_the_monitor_period_does_not_fail_the_update() -> None:
-    world = updated_world(UpdateConfig(Parallelism=1, Monitor=SECOND_NS, Delay=5 * SECOND_NS))
+@pytest.mark.parametrize(
+    ("monitor_s", "delay_s", "status"), [(1, 1, "completed"), (1, 5, "paused"), (5, 1, "paused")]
+)
+def test_failure_counts_within_the_longer_of_monitor_and_delay(monitor_s, delay_s, status) -> None:
+    config = UpdateConfig(Parallelism=1, Monitor=monitor_s * SECOND_NS, Delay=delay_s * SECOND_NS)
+    world = updated_world(config)
     for _ in range(20):
         world.round()
     (first,) = world.running("b")
@@ -209,7 +213,7 @@ def test_failure_after_the_monitor_period_does_not_fail_the_update() -> None:
 
     world.settle()
 
-    assert (world.status, len(world.running("b"))) == ("completed", 4)
+    assert world.status == status
 
 
 def test_labels_and_scale_replace_no_task() -> None:
