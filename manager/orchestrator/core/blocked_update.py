@@ -1,6 +1,7 @@
-"""Detect updates that cannot complete, and format and parse the reason why an update waits.
+"""Detect updates that cannot complete, and format the reason why an update waits.
 
-The reason is appended to the update's status message, which Docker's CLI prints.
+The reason is appended to the update's status message, which Docker's CLI prints. Managers of
+earlier releases store it nowhere else, so the table in skep/api/reasons/updates.py reads it back.
 
 A start-first update is *blocked* if the old tasks occupy all nodes. An update is *stranded* if it
 has moved all tasks to nodes which the other nodes cannot reach.
@@ -16,6 +17,7 @@ from manager.orchestrator.core.canaries import build_sample_task, list_rollout_n
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
+from manager.orchestrator.core.update_progress import UPDATING_STATES
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import Requirements, build_requirements, host_ports
@@ -30,6 +32,7 @@ from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.task_state import is_active_on_node
 from manager.volumes.core import placement
+from skep.api.reasons.updates import UpdateReason, parse_update_message, split_update_message
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.times import SECOND_NS
 
@@ -170,17 +173,20 @@ def format_member_wait(wait: MemberWait) -> str:
     return (_WAITING_SEPARATOR if wait.is_stuck else _STEP_SEPARATOR) + wait.reason
 
 
+def list_waits(status: UpdateStatus | None) -> frozenset[UpdateReason]:
+    """Return the reasons of a running update. Any other's message may quote a task's error."""
+    if status is None or status.State not in UPDATING_STATES:
+        return frozenset()
+    return parse_update_message(status.Message)
+
+
 def get_blocked_reason(status: UpdateStatus | None) -> str:
-    """Return why an update cannot proceed, according to its status; "" if it can."""
-    return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]
-
-
-def get_wait_reason(status: UpdateStatus | None) -> str:
-    """Return why a new task of an update waits, according to its status; "" if none waits."""
-    return "" if status is None else status.Message.partition(_WAITING_SEPARATOR)[2]
+    """Return the text that says why an update cannot proceed; "" if it can."""
+    if status is None or UpdateReason.BLOCKED not in list_waits(status):
+        return ""
+    return split_update_message(status.Message)[1]
 
 
 def strip_status_reason(status: UpdateStatus) -> UpdateStatus:
     """Return the status with any blocked or wait reason stripped from its message."""
-    message = status.Message.partition(_BLOCKED_SEPARATOR)[0].partition(_WAITING_SEPARATOR)[0]
-    return replace(status, Message=message.partition(_STEP_SEPARATOR)[0])
+    return replace(status, Message=split_update_message(status.Message)[0])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from enum import StrEnum, auto
 from typing import Final
 
@@ -16,6 +17,12 @@ class UpdateReason(StrEnum):
     ROLLED_BACK_ON_REQUEST = auto()
     SCHEDULE_STOPPED = auto()
     ROLLOUT_ENDED = auto()
+    BLOCKED = auto()
+    """The update cannot proceed."""
+    STRANDED = auto()
+    """It is blocked because the other nodes cannot reach its new tasks."""
+    TASK_WAITS = auto()
+    """A new task cannot start yet, and the old tasks keep running."""
 
 
 class RolloutReason(StrEnum):
@@ -37,12 +44,17 @@ class DeployReason(StrEnum):
     ABORTED = auto()
 
 
+_UPDATE_WAIT: Final = re.compile("; (?:blocked|old tasks keep running|replication group): ")
+
 parse_update_message: Final = create_parser(
     {
         UpdateReason.ROLLING_BACK_FAILURE: r"\Aupdate rolled back",
         UpdateReason.ROLLED_BACK_ON_REQUEST: r"\Arollback completed\Z",
         UpdateReason.SCHEDULE_STOPPED: r"\Aschedule stopped: ",
         UpdateReason.ROLLOUT_ENDED: r"\Arollout [a-z]+(: |\Z)",
+        UpdateReason.BLOCKED: "; blocked: ",
+        UpdateReason.STRANDED: "; blocked: all new tasks are on nodes that are cut off",
+        UpdateReason.TASK_WAITS: "; old tasks keep running: ",
     }
 )
 parse_rollout_reason: Final = create_parser(
@@ -57,3 +69,9 @@ parse_rollout_reason: Final = create_parser(
     }
 )
 parse_deploy_reason: Final = create_parser({DeployReason.ABORTED: r"\Aaborted by "})
+
+
+def split_update_message(message: str) -> tuple[str, str]:
+    """Return the two texts of an update's message: its state, and its wait or ""."""
+    state, *wait = _UPDATE_WAIT.split(message, maxsplit=1)
+    return state, "".join(wait)

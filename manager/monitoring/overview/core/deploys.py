@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manager.orchestrator.core.blocked_update import (
-    STRANDED_REASON,
-    get_blocked_reason,
-    get_wait_reason,
-)
+from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
 from manager.orchestrator.core.updater import PAUSED_STATES
 from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
 from manager.rollouts.core.waits import describe_wait
@@ -49,12 +45,13 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
 def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
     subject = FindingSubject("service", service.spec.Name)
     ps_command = suggest_ps_command(service.spec)
-    if blocked := get_blocked_reason(status):
-        message = f"the update is blocked: {blocked}"
+    waits = list_waits(status)
+    if UpdateReason.BLOCKED in waits:
+        message = f"the update is blocked: {get_blocked_reason(status)}"
         command = f"docker service update --update-order stop-first {subject.name}"
-        command = ps_command if blocked == STRANDED_REASON else command
+        command = ps_command if UpdateReason.STRANDED in waits else command
         yield subject.report(Level.ERROR, "update-blocked", message, command)
-    elif get_wait_reason(status):
+    elif UpdateReason.TASK_WAITS in waits:
         yield subject.report(Level.WARNING, "update-waiting", status.Message, ps_command)
     elif status.State == UpdateState.UPDATING:
         yield subject.report(Level.PROGRESS, "updating", status.Message, ps_command)

@@ -7,6 +7,7 @@ import pytest
 
 from agent.executor.interface import ExitStatus
 from agent.tasks.controller import NonZeroExit
+from manager.orchestrator.core import blocked_update
 from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
 from manager.scheduler.core import filters
 from manager.state.queries import node_status, rollouts
@@ -18,16 +19,19 @@ from skep.api.reasons.tasks import TaskReason, parse_task_error, parse_task_stat
 from skep.api.reasons.updates import (
     DeployReason,
     RolloutReason,
+    UpdateReason,
     parse_deploy_reason,
     parse_rollout_reason,
+    parse_update_message,
 )
 from skep.api.swarm_errors import CutOffManagerLeaves, ManagerRequired
 from skep.api.types import tasks
+from skep.api.types.services import UpdateStatus
 from skep.api.types.stacks import ABORTED_BY
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
 
 ROOT = Path(__file__).parents[5]
-T, N, R, E = TaskReason, NodeReason, RolloutReason, ErrorReason
+T, N, R, E, U = TaskReason, NodeReason, RolloutReason, ErrorReason, UpdateReason
 
 
 def explain(kind):
@@ -79,6 +83,13 @@ MESSAGES = [
         {R.TOO_FEW_REQUESTS, R.UNDECIDED_CONNECTIONS},
     ),
     (parse_rollout_reason, rollouts.SMOKE_TEST, set()),
+    (parse_update_message, blocked_update.format_blocked_reason("full"), {U.BLOCKED}),
+    (
+        parse_update_message,
+        blocked_update.format_blocked_reason(blocked_update.STRANDED_REASON),
+        {U.BLOCKED, U.STRANDED},
+    ),
+    (parse_update_message, blocked_update.format_wait_reason("web.1", "full"), {U.TASK_WAITS}),
     (parse_deploy_reason, f"{ABORTED_BY}a client", {DeployReason.ABORTED}),
     (parse_error_message, ManagerRequired().message, {E.NOT_A_MANAGER}),
     (parse_error_message, StaleVersion().message, {E.OUT_OF_SEQUENCE}),
@@ -96,6 +107,13 @@ def test_status_has_the_reasons_of_its_message_and_its_error():
     status = tasks.TaskStatus(Message=tasks.LEASE_EXPIRING, Err=tasks.CREDENTIALS_EXPIRED)
 
     assert parse_task_status(status) == {T.LEASE_EXPIRING, T.CREDENTIALS_EXPIRED}
+
+
+@pytest.mark.parametrize(("state", "reason"), [("updating", "full"), ("paused", "")])
+def test_only_a_running_update_is_blocked(state, reason):
+    status = UpdateStatus(State=state, Message="a text; blocked: full")
+
+    assert blocked_update.get_blocked_reason(status) == reason
 
 
 def is_message(node):
@@ -124,7 +142,7 @@ def list_comparisons(source):
     return lines
 
 
-TEXT_TESTS = ("startswith", "endswith", "match", "search", "fullmatch")
+TEXT_TESTS = ("startswith", "endswith", "match", "search", "fullmatch", "partition")
 
 
 def test_neither_manager_nor_client_compares_a_message():
