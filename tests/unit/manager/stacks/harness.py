@@ -10,7 +10,7 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
 from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import inspect_stack
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -27,6 +27,7 @@ from skep.api.types.stacks import (
     StackDeployResponse,
     StackHistoryEntry,
     StackPlan,
+    StackRollbackPlan,
     StackRollbackRequest,
     StackSpec,
 )
@@ -145,9 +146,14 @@ class Shop(Cluster):
         self.start(spec, **options)
         return self.settle()
 
+    def plan_rollback(self, **options: Any) -> StackRollbackPlan:
+        return self.call(plan_rollback(self.env, "shop", StackRollbackRequest(**options)))
+
+    def start_rollback(self, **options: Any) -> StackDeployResponse:
+        return self.call(roll_back_stack(self.env, "shop", StackRollbackRequest(**options), SYSTEM))
+
     def roll_back(self, number: int = 0, **options: Any) -> DeployState:
-        request = StackRollbackRequest(Revision=number, **options)
-        self.call(roll_back_stack(self.env, "shop", request, SYSTEM))
+        self.start_rollback(Revision=number, **options)
         return self.settle()
 
     def settle(self) -> DeployState:
