@@ -18,8 +18,10 @@ from manager.rollouts.env import RolloutsEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.sources import find_source
 from manager.services.core.backup_settings import list_backup_settings
-from manager.stacks.apply import apply_spec
-from manager.stacks.changeset import Changeset, describe_rejection
+from manager.stacks.checks.forecast import forecast_changes
+from manager.stacks.checks.notes import iter_plan_notes
+from manager.stacks.checks.same_node import check_same_node
+from manager.stacks.checks.table import add_deploy_hazards, require_acceptance
 from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.digests import compute_keyed_digest
 from manager.stacks.core.first_starts import (
@@ -35,19 +37,17 @@ from manager.stacks.core.history import (
 )
 from manager.stacks.core.hotfix import find_in_progress, find_replaced, list_running_jobs
 from manager.stacks.core.members import take_snapshot
-from manager.stacks.core.new_credentials import record_choice
-from manager.stacks.core.plan_notes import iter_plan_notes
 from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
-from manager.stacks.data_copies import admit_data_source
-from manager.stacks.environments import record_environment
-from manager.stacks.forecast import forecast_changes
-from manager.stacks.hazards import add_deploy_hazards, require_acceptance
-from manager.stacks.image_volumes import warn_of_unfetched_mounts
+from manager.stacks.credentials.unfinished import record_choice
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
-from manager.stacks.phases import divide_into_steps, simulate_steps
-from manager.stacks.same_node import check_same_node
-from manager.stacks.sealed_secrets import open_sealed_secrets
+from manager.stacks.plan.order import divide_into_steps, simulate_steps
+from manager.stacks.request import open_sealed_secrets
 from manager.stacks.transitions import start_revision
+from manager.stacks.write.apply import apply_spec
+from manager.stacks.write.changeset import Changeset, describe_rejection
+from manager.stacks.write.data_copies import admit_data_source
+from manager.stacks.write.environments import record_environment
+from manager.stacks.write.image_volumes import warn_of_unfetched_mounts
 from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.slots import list_eligible_node_ids
 from manager.reporting.finding import join_names
-from manager.stacks.changeset import Changeset
-from manager.stacks.services import inherit_stored_fields
+from manager.stacks.write.changeset import Changeset
+from manager.stacks.write.services import inherit_stored_fields
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import SavedService, StackSnapshot

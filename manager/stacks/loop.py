@@ -11,12 +11,12 @@ import structlog
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.reporting.traffic_verdicts import TrafficVerdicts
-from manager.stacks.core.backups import has_unstarted_backups, list_failed_commands, start_backups
-from manager.stacks.core.data_copies import has_copy_work, list_failed_copies, update_copies
-from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
-from manager.stacks.core.machine import advance
-from manager.stacks.core.progress import assess_deploy
-from manager.stacks.core.pulls import list_leftover_pull_tasks, remove_leftover_pull_tasks
+from manager.stacks.machine import advance
+from manager.stacks.progress.failed_tasks import is_failure, select_failed_tasks
+from manager.stacks.progress.progress import assess_deploy
+from manager.stacks.steps.backups import has_unstarted_backups, list_failed_commands, start_backups
+from manager.stacks.steps.data import has_copy_work, list_failed_copies, update_copies
+from manager.stacks.steps.images import list_leftover_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
 from manager.stacks.watcher import CHECK_INTERVAL_NS, ReleaseWatcher

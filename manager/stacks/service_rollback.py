@@ -12,11 +12,11 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.services.core.spec_diff import diff_specs
 from manager.services.revisions import admit_revision, apply_rollback
 from manager.services.update import find_current_service
-from manager.stacks.changeset import Changeset
-from manager.stacks.core.ended_backups import iter_backup_hazards
+from manager.stacks.checks.backups import iter_backup_hazards
+from manager.stacks.checks.forecast import list_downtime_hazards
 from manager.stacks.core.ended_standby_copies import iter_standby_hazards
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
-from manager.stacks.forecast import list_downtime_hazards
+from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task

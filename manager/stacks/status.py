@@ -13,15 +13,15 @@ from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.services.core.spec_diff import diff_revisions
 from manager.services.queries import compute_service_status
-from manager.stacks.core.exited_servers import list_completed_tasks
 from manager.stacks.core.hotfix import list_written_services
-from manager.stacks.core.machine import advance
-from manager.stacks.core.outages import is_down
-from manager.stacks.core.progress import assess_deploy
-from manager.stacks.core.readiness import describe_unproven
-from manager.stacks.core.request_errors import assess_requests
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.environment_status import render_environment
+from manager.stacks.machine import advance
+from manager.stacks.progress.exited_servers import list_completed_tasks
+from manager.stacks.progress.outages import is_down
+from manager.stacks.progress.progress import assess_deploy
+from manager.stacks.progress.readiness import describe_unproven
+from manager.stacks.progress.request_errors import assess_requests
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod

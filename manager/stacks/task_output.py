@@ -12,7 +12,7 @@ import msgspec
 
 from manager.dispatcher.core.member_names import get_container_id
 from manager.logs.kept import read_last_lines
-from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
+from manager.stacks.progress.failed_tasks import TaskOutput, describe_failed_task
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_release import has_engine_0_4

@@ -14,26 +14,26 @@ from manager.networks.operations import delete_network
 from manager.secrets.core.versions import remove_version, retire_version
 from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
-from manager.stacks.apply import apply_baseline
-from manager.stacks.changeset import Changeset
-from manager.stacks.core.backups import cancel_backups
-from manager.stacks.core.cleaning import record_cleaning, start_cleaning_jobs
-from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.first_starts import list_interruptions, list_spared_services
 from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
 from manager.stacks.core.hotfix import list_written_services, mark_superseded, take_over
-from manager.stacks.core.kept_credentials import with_deployed_secrets
-from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
-from manager.stacks.core.new_credentials import choose_credentials
-from manager.stacks.core.progress import assess_deploy
-from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.core.started_jobs import describe_completed_jobs
-from manager.stacks.core.watch import begin_watch, end_watch, with_release_checks
-from manager.stacks.credentials import keep_guard_secrets
-from manager.stacks.phases import write_step
-from manager.stacks.secrets_and_configs import get_kind
-from manager.stacks.variables import find_same_code
+from manager.stacks.credentials.baseline import with_deployed_secrets
+from manager.stacks.credentials.secrets import keep_guard_secrets
+from manager.stacks.credentials.unfinished import choose_credentials
+from manager.stacks.credentials.variables import find_same_code
+from manager.stacks.machine import advance, fail, without_next_steps
+from manager.stacks.plan.order import write_step
+from manager.stacks.progress.failed_tasks import is_failure
+from manager.stacks.progress.progress import assess_deploy
+from manager.stacks.progress.watch import begin_watch, end_watch, with_release_checks
+from manager.stacks.steps.backups import cancel_backups
+from manager.stacks.steps.cleaning import record_cleaning, start_cleaning_jobs
+from manager.stacks.steps.images import create_pull_tasks, remove_leftover_pull_tasks
+from manager.stacks.write.apply import apply_baseline
+from manager.stacks.write.changeset import Changeset
+from manager.stacks.write.secrets_and_configs import get_kind
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config

@@ -9,10 +9,10 @@ from typing import Final
 import structlog
 
 from manager.reporting.traffic_verdicts import TrafficVerdicts
-from manager.stacks.core.failed_tasks import select_watched_tasks
-from manager.stacks.core.watch import TrafficProblems, judge_watch, with_earlier_errors
+from manager.stacks.progress.failed_tasks import select_watched_tasks
+from manager.stacks.progress.watch import TrafficProblems, judge_watch, with_earlier_errors
+from manager.stacks.rollback.undo import apply_watch_verdict
 from manager.stacks.task_output import read_failed_tasks
-from manager.stacks.watch import apply_watch_verdict
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import find_latest

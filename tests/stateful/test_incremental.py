@@ -27,7 +27,7 @@ from manager.rollouts.loop import count_tasks
 from manager.rollouts.operations import NoRollout, control_rollout
 from manager.services.remove import remove_service
 from manager.stacks.core.service_progress import ServiceProgress
-from manager.stacks.core.task_progress import assess_tasks
+from manager.stacks.progress.task_progress import assess_tasks
 from manager.state.core.query import View
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task

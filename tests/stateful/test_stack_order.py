@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.manual_rollback import roll_back_stack
 from manager.swarm.update import set_level
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core.excerpts import select_lines
 from manager.reporting.traffic_verdicts import SLOW_RESPONSES, TRAFFIC_REASONS
-from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
+from manager.stacks.progress.failed_tasks import TaskOutput, describe_failed_task
 from manager.stacks.task_output import read_output
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner

@@ -12,7 +12,7 @@
     core/groups.py       keeps a replication group's members apart, and guards the group's end
     core/member_data.py  lists each member's volumes, and finds the members with current data
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
-    core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
+    core/adoption.py     finds existing data, for adopt.py and for manager/stacks/write/claims.py
     core/same_node.py    finds the one node of a stack's services with `skep.same-node`
     core/split_stacks.py finds their tasks on other nodes, which same_node_loop.py stops
     scheduler_hooks.py   plugs placement.py and binding.py into the scheduler

@@ -1,1 +1,1 @@
-"""Pure logic for stacks: history, phases, placement, progress and the deploy state machine."""
+"""The parts that all stages of a deploy share: a stack's members, its history, and remarks."""

@@ -1,6 +1,6 @@
 """Pull the images of an operation's tasks on its target node, while they still run elsewhere.
 
-The pull tasks are those of a deploy (manager/stacks/core/pulls.py), and name their service.
+The pull tasks are those of a deploy (manager/stacks/steps/images.py), and name their service.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from manager.reporting.object_events import ObjectEvent, to_object_event
 from manager.rollouts.core.events import to_rollout_event
 from manager.secrets.core.events import to_reload_event, to_version_event
 from manager.secrets.core.sync_problems import to_sync_event
-from manager.stacks.core.machine import to_stack_event
+from manager.stacks.machine import to_stack_event
 from manager.state.core.apply import StoreEvent
 from manager.state.core.tables import NODES, SERVICES
 from manager.state.objects.access import AccessSettings, StoredUser

@@ -11,7 +11,7 @@ from manager.orchestrator.drain.operations import drain_node, inspect_drain, pla
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
 from manager.stacks.deploy import StackRefused
-from manager.stacks.rollback import plan_rollback
+from manager.stacks.manual_rollback import plan_rollback
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict

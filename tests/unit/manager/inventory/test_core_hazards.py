@@ -9,7 +9,7 @@ from manager.monitoring.overview.core.overview import build_overview
 from manager.orchestrator.claims.adopt import adopt
 from manager.services.volumes import describe_volumes
 from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.containers import VolumeDriverConfig, VolumeOptions

@@ -10,7 +10,7 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
 from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import plan_rollback, roll_back_stack
+from manager.stacks.manual_rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import inspect_stack
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.monitoring.overview.core.overview import build_overview
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.stacks.core.history import get_settings
-from manager.stacks.rollback import plan_rollback
+from manager.stacks.manual_rollback import plan_rollback
 from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.labels.table.services import MAY_EXIT, Condition
 from skep.api.types.cluster_networks import PortConfig

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.services.update import update_service
 from manager.stacks.core.history import get_settings
-from manager.stacks.rollback import plan_rollback, roll_back_stack
+from manager.stacks.manual_rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import inspect_stack
 from manager.state.queries.stacks import list_revisions
 from manager.upgrades.core.features import FeatureUnavailable

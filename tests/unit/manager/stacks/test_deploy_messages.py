@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.manual_rollback import roll_back_stack
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument

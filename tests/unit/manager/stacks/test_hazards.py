@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.stacks import deploy
-from manager.stacks.core.hazards.mounts import iter_removal_hazards
-from manager.stacks.hazards import HazardsNotAccepted
+from manager.stacks.checks.mounts import iter_removal_hazards
+from manager.stacks.checks.table import HazardsNotAccepted
 from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.objects import Driver

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.stacks.core.failed_tasks import MAX_TASKS, TaskOutput, describe_failed_task
+from manager.stacks.progress.failed_tasks import MAX_TASKS, TaskOutput, describe_failed_task
 from manager.stacks.status import inspect_stack, list_stacks
 from manager.stacks.task_output import TIMEOUT_S
 from manager.state.core.secret_references import replace_version_ids

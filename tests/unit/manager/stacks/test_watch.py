@@ -15,7 +15,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.services.update import update_service
-from manager.stacks.core.machine import to_stack_event
+from manager.stacks.machine import to_stack_event
 from manager.stacks.status import inspect_stack, list_history
 from manager.state.core.tables import STACK_REVISIONS
 from manager.state.core.watch import WatchFilter

@@ -6,7 +6,7 @@ import pytest
 
 from manager.networks.operations import remove_network
 from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.manual_rollback import roll_back_stack
 from manager.state.objects.owners import get_owner
 from skep.api.access.principal import SYSTEM
 from skep.api.types.access import Quota

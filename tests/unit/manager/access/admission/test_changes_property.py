@@ -32,7 +32,7 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
 from manager.services.remove import remove_service
 from manager.services.revisions import retry_rollout, roll_back_to_revision
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.manual_rollback import roll_back_stack
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.cluster_network import find_network, network_to_api

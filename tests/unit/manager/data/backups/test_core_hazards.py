@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.stacks import StackRollbackRequest
 from tests.unit.manager.data.backups.world import backup, volume

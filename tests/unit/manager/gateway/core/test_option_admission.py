@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.services.create import create_service
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service, update_service
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_networks import PortConfig

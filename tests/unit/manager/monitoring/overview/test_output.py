@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from manager.access.core.view import ScopedView
 from manager.monitoring.overview import output
-from manager.stacks.core.failed_tasks import TaskOutput
+from manager.stacks.progress.failed_tasks import TaskOutput
 from manager.state.objects.secret import Secret
 from skep.api.access.rights import NO_PERMISSIONS, Permissions, Rights
 from skep.api.access.scopes import ScopeIndex

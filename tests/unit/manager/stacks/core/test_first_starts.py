@@ -3,8 +3,8 @@
 import pytest
 
 from manager.orchestrator.claims.core.first_starts import check_first_starts
-from manager.stacks.hazards import HazardsNotAccepted
-from manager.stacks.rollback import roll_back_stack
+from manager.stacks.checks.table import HazardsNotAccepted
+from manager.stacks.manual_rollback import roll_back_stack
 from manager.stacks.status import inspect_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel

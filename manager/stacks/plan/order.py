@@ -1,0 +1,409 @@
+"""Divide the writes of a deploy among its steps, and perform them when each step begins.
+
+The whole stack is first written tentatively, to validate it and to find the changes. If the
+deploy has several steps, these writes are undone, and the revision stores each step's part of the
+request. The new value of a secret is kept there until the step creates a secret version from it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from manager.access.admission.core import references
+from manager.orchestrator.claims.core.binding import store_claim
+from manager.orchestrator.core.defaults import restart_policy
+from manager.orchestrator.core.dependencies import meets_condition
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks
+from manager.stacks.core.dependency_graph import DependencyGraph, build_graph
+from manager.stacks.core.hotfix import list_related_version_ids
+from manager.stacks.core.members import take_snapshot
+from manager.stacks.credentials.baseline import with_deployed_secrets
+from manager.stacks.steps.backups import plan_backups
+from manager.stacks.steps.cleaning import order_cleaning_steps
+from manager.stacks.steps.data import drop_unfilled_claim
+from manager.stacks.steps.images import plan_pulls
+from manager.stacks.write.apply import write_objects
+from manager.stacks.write.changeset import Changeset
+from manager.stacks.write.secrets_and_configs import get_kind
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import Rows
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
+from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.releases import record_release
+from manager.state.queries.secret_versions import T, get_current_since_ns, get_original_name
+from manager.state.queries.stacks import list_services
+from manager.trust.core.checks import get_image, record_check
+from skep.api.behavior_changes.v0_4 import IMAGE_PHASE, JOB_PHASES
+from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
+from skep.api.labels.table.services import Condition
+from skep.api.types.assignments import Confinement
+from skep.api.types.stacks import (
+    DeployPhase,
+    PlannedPhase,
+    StackDeployRequest,
+    StackSpec,
+)
+from skep.api.types.tasks import RestartCondition
+
+_ObjectKey = tuple[str, str]
+"""The kind and the name of an object."""
+
+
+def divide_into_steps(
+    changeset: Changeset, request: StackDeployRequest, baseline: StackSnapshot
+) -> list[PlannedPhase]:
+    """Split a changeset into steps, undo the deferred writes, and return the planned phases.
+
+    Call this last in the same savepoint as `apply_spec`, with the request that it returned.
+    """
+    tx = changeset.tx
+    if changeset.errors:
+        return []
+    services = {service.spec.Name: service for service in list_services(tx, changeset.stack)}
+    names = [c.Name for c in changeset.changes if c.Kind == "service" and c.Action != "remove"]
+    changed = {name: services[name] for name in names}
+    graph = build_graph(changeset.stack, [service.spec for service in services.values()])
+    has_phases = changeset.defaults.includes(IMAGE_PHASE) or changeset.cleaning
+    if not has_phases and is_change_disabled(tx, JOB_PHASES):
+        # A job may need a change that it does not declare, so only the tasks wait for it.
+        graph = replace(graph, gates=frozenset())
+    if tx.schema < FIELDS[StackRevision]["next_steps"]:
+        return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
+    # Also wait for gate jobs that an earlier deploy or another command has left running.
+    running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
+    running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
+    names = [*changed, *(job.spec.Name for job in running)]
+    steps = [*_plan_data_step(changeset), *order_cleaning_steps(graph, names, changeset.cleaning)]
+    if not baseline.services and (len(steps) == 1 or not has_phases):
+        # Write everything at once: no earlier release is at risk, and scripts expect the services
+        # to exist as soon as the deploy returns.
+        return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
+    pulls = _plan_image_step(changeset, changed.values(), baseline)
+    backups = _plan_backup_step(changeset, baseline)
+    early = _list_early_services(graph, changed, baseline)
+    early |= {name for name, new in changeset.successors.items() if early.intersection(new)}
+    steps = _move_to_successors(steps, changeset.successors)
+    displayed_steps = [*pulls, *backups, *_move_to_first_step(steps, early & changed.keys())]
+    phases = _to_planned_phases(
+        tx, displayed_steps, changed | {job.spec.Name: job for job in running}
+    )
+    if pulls or backups or len(steps) > 1:
+        steps = _add_writes(changeset, request, [*backups, *steps], changed, early)
+        steps = _without_waits_for_loaders(steps, baseline)
+        changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
+        _undo_changes(changeset, request, services.keys() - changed.keys())
+        for job in running:
+            changeset.watch(job.id)
+        changeset.steps = [*pulls, *(_with_spec_versions(tx, step) for step in steps)]
+    return phases
+
+
+def write_step(
+    tx: Transaction, revision: StackRevision, admit: Callable[[], None] = lambda: None
+) -> tuple[StackRevision, list[str]]:
+    """Apply the current step's writes atomically; return the revision and any errors."""
+    step = revision.step
+    if step is None or step.writes is None:
+        return revision, []
+    changeset = Changeset(tx, revision.stack, revision.author, pruned_ids=[*revision.pruned_ids])
+    changeset.target = revision.snapshot
+    before = take_snapshot(tx, revision.stack, uses_stable_specs=True)
+    with changeset.attempt("phase", step.phase):
+        write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))
+        _copy_admission_results(tx, revision, step, changeset.watched)
+        if changeset.errors:
+            tx.undo()
+        admit()
+    revision = replace(revision, step=replace(step, writes=None, pending=[], image_checks={}))
+    if changeset.errors:
+        return revision, changeset.errors
+    record_release(tx, revision.number, changeset.watched)
+    revision = _with_changes(revision, changeset, before)
+    keeps_secrets = step.writes.RestoreSecrets is False
+    return with_deployed_secrets(tx, revision) if keeps_secrets else revision, []
+
+
+def simulate_steps(tx: Transaction, revision: StackRevision) -> list[str]:
+    """Dry-run a new revision's steps in order; return the errors of the first step that fails."""
+    if not revision.has_pending_writes:
+        return []
+    while revision.next_steps:
+        revision, errors = write_step(tx, revision.advance_to_next_step())
+        if errors:
+            return [
+                f"{error} (this change is applied before the later phases: use two deploys)"
+                for error in errors
+            ]
+    tx.stack_revisions.update(revision)
+    return []
+
+
+def _plan_image_step(
+    changeset: Changeset, services: Iterable[Service], baseline: StackSnapshot
+) -> list[DeployStep]:
+    if not changeset.defaults.includes(IMAGE_PHASE):
+        return []
+    old_images = {name: get_image(saved.spec) for name, saved in baseline.services.items()}
+    new = [s for s in services if get_image(s.spec) != old_images.get(s.spec.Name)]
+    pulls = plan_pulls(changeset.tx, new)
+    step = DeployStep(DeployPhase.IMAGES, [pull.service for pull in pulls], pulls=pulls)
+    return [step] if pulls else []
+
+
+def _plan_backup_step(changeset: Changeset, baseline: StackSnapshot) -> list[DeployStep]:
+    if not baseline.services or not changeset.changes:
+        return []
+    backups = plan_backups(changeset.tx, changeset.stack, changeset.list_pruned_services())
+    return [DeployStep(DeployPhase.BACKUPS, [], backups=backups)] if backups else []
+
+
+def _plan_data_step(changeset: Changeset) -> list[DeployStep]:
+    return [DeployStep(DeployPhase.DATA, [], copies=changeset.copies)] if changeset.copies else []
+
+
+def _list_loaders(step: DeployStep) -> set[str]:
+    """Return the services that load a step's dumps. They get no other task until that is done."""
+    return {copy.service for copy in step.copies if copy.origin.is_dump}
+
+
+def _without_waits_for_loaders(
+    steps: Sequence[DeployStep], baseline: StackSnapshot
+) -> list[DeployStep]:
+    """Let jobs start as soon as a copied database meets their condition. No release is at risk."""
+    new = {name for step in steps for name in _list_loaders(step)} - baseline.services.keys()
+    return [
+        replace(step, services=[name for name in step.services if name not in new])
+        if step.phase is DeployPhase.DEPENDENCIES
+        else step
+        for step in steps
+    ]
+
+
+def _list_early_services(
+    graph: DependencyGraph, changed: dict[str, Service], baseline: StackSnapshot
+) -> set[str]:
+    """Return the new services that may be undeclared dependencies of a gate.
+
+    A gate is a job that other services wait for (see core/phases.py). These services start ahead
+    of their step if the gate is retried on failure, or on the stack's first deploy.
+    """
+    gates = graph.gates.intersection(changed)
+    policies = (restart_policy(changed[name].spec.TaskTemplate) for name in gates)
+    if baseline.services and all(policy.condition is RestartCondition.NONE for policy in policies):
+        return set()
+    new = changed.keys() - baseline.services.keys() - gates
+    return {
+        name
+        for name in new
+        if graph.collect_dependencies([name]).intersection(changed) <= new - gates
+    }
+
+
+def _move_to_successors(
+    steps: Sequence[DeployStep], successors: Mapping[str, Sequence[str]]
+) -> list[DeployStep]:
+    """Stop each renamed service in the step that creates its first successor."""
+    indexes = {name: index for index, step in enumerate(steps) for name in step.services}
+    for name in successors.keys() & indexes.keys():
+        indexes[name] = min(indexes[new] for new in successors[name])
+    return [
+        replace(step, services=sorted(name for name in indexes if indexes[name] == index))
+        for index, step in enumerate(steps)
+    ]
+
+
+def _move_to_first_step(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
+    """Move the `early` services to the first step, so that the plan shows when they are written."""
+    first, *later = steps
+    if first.copies or first.cleaning:
+        return [first, *_move_to_first_step(later, early.difference(first.services))]
+    return [
+        replace(first, services=sorted(early.union(first.services))),
+        *(replace(step, services=[n for n in step.services if n not in early]) for step in later),
+    ]
+
+
+def _add_writes(
+    changeset: Changeset,
+    request: StackDeployRequest,
+    steps: Sequence[DeployStep],
+    changed: dict[str, Service],
+    early: Collection[str],
+) -> list[DeployStep]:
+    """Assign each changed object to the first step that uses it, or else to the last step."""
+    unwritten = {(c.Kind, c.Name) for c in changeset.changes if c.Action != "remove"}
+    # A rollback can keep only the secrets that exist, so the first step writes them all.
+    may_keep = changeset.changed_databases or (
+        request.RestoreSecrets is False and changeset.defaults.includes(KEPT_VARIABLES)
+    )
+    secrets = {key for key in unwritten if key[0] == "secret" and may_keep}
+    result = []
+    for step in steps:
+        ahead = _list_loaders(step) if step.copies or step.cleaning else early
+        services = [changed[name] for name in changed.keys() & {*step.services, *ahead}]
+        keys = (
+            unwritten
+            if step is steps[-1]
+            else unwritten & (secrets | _collect_object_keys(changeset.tx, services))
+        )
+        if step.backups:  # nothing may change yet, except the secrets that the backups need
+            keys = unwritten & {("secret", backup.repository) for backup in step.backups}
+        checks = {
+            name: changed[name].image_checks[-1]
+            for kind, name in keys
+            if kind == "service" and changed[name].image_checks
+        }
+        result.append(replace(step, writes=_filter_request(request, keys), image_checks=checks))
+        unwritten = unwritten - keys
+    return result
+
+
+def _collect_object_keys(tx: Transaction, services: Iterable[Service]) -> set[_ObjectKey]:
+    """Return the keys of the given services and of their networks, secrets and configs."""
+    keys = set()
+    for spec in (service.spec for service in services):
+        keys.add(("service", spec.Name))
+        for version in references.iter_secrets_and_configs(tx, spec):
+            keys.add((get_kind(version).table.kind, get_original_name(version)))
+        for attachment in (*spec.TaskTemplate.Networks, *spec.Networks):
+            if network := tx.networks.get(attachment.Target):
+                keys.add(("network", network.spec.Name))
+    return keys
+
+
+def _filter_request(
+    request: StackDeployRequest, keys: Collection[_ObjectKey]
+) -> StackDeployRequest:
+    """Return a copy of the request that contains only the objects in `keys`."""
+    spec = request.Spec
+    part = StackSpec(
+        Name=spec.Name,
+        Services=[service for service in spec.Services if ("service", service.Name) in keys],
+        Networks=[network for network in spec.Networks if ("network", network.Name) in keys],
+        Secrets=[secret for secret in spec.Secrets if ("secret", secret.Name) in keys],
+        Configs=[config for config in spec.Configs if ("config", config.Name) in keys],
+    )
+    auth = {
+        name: value for name, value in request.RegistryAuth.items() if ("service", name) in keys
+    }
+    return replace(
+        request,
+        Spec=part,
+        RegistryAuth=auth,
+        Accept=[],
+        CommitOrders={},
+        KeepsImages=False,
+        Notes=[],
+        ShowsNotes=False,
+    )
+
+
+def _undo_changes(
+    changeset: Changeset, request: StackDeployRequest, unchanged: Iterable[str]
+) -> None:
+    """Undo the tentative writes, but still update credentials of unchanged services."""
+    changeset.tx.undo()
+    for claim in changeset.unfilled:
+        drop_unfilled_claim(changeset.tx, claim)
+    for claim in changeset.adopted:
+        store_claim(changeset.tx, claim)
+    auth_updates = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
+    write_objects(auth_updates, _filter_request(request, {("service", name) for name in unchanged}))
+    changeset.errors += auth_updates.errors
+    changeset.watched, changeset.created_ids = auth_updates.watched, []
+
+
+def _with_spec_versions(tx: Transaction, step: DeployStep) -> DeployStep:
+    """Record the current version of each service in a step, to detect concurrent changes."""
+    assert step.writes is not None
+    stored = {spec.Name: tx.services.find(name=spec.Name) for spec in step.writes.Spec.Services}
+    pending = [
+        WatchedService("", name, 0) if s is None else WatchedService(s.id, name, s.spec_version)
+        for name, s in stored.items()
+    ]
+    return replace(step, pending=pending)
+
+
+def _to_planned_phases(
+    tx: Transaction, steps: Iterable[DeployStep], changed: dict[str, Service]
+) -> list[PlannedPhase]:
+    jobs = {name for name, s in changed.items() if s.job is not None and count_wanted_tasks(tx, s)}
+    return [
+        PlannedPhase(
+            Phase=step.phase,
+            Services=sorted(step.services),
+            Jobs=[]
+            if step.pulls
+            else sorted(jobs.intersection(step.services).union(step.cleaning_jobs)),
+            Images=sorted({pull.image for pull in step.pulls}),
+            Volumes=[backup.volume for backup in step.backups]
+            + [volume.name for copy in step.copies for volume in copy.volumes],
+        )
+        for step in steps
+        if step.services or step.backups or step.copies
+    ]
+
+
+def _without_rotated(
+    changeset: Changeset, request: StackDeployRequest, since_ns: int
+) -> StackDeployRequest:
+    """Return the request without the secrets and configs rotated since the deploy started."""
+
+    def is_rotated(rows: Rows[T], name: str) -> bool:
+        current = rows.find(name=name)
+        return (
+            current is not None
+            and changeset.owns(current.spec.Labels)
+            and get_current_since_ns(current) > since_ns
+        )
+
+    tx, spec = changeset.tx, request.Spec
+    secrets = [secret for secret in spec.Secrets if not is_rotated(tx.secrets, secret.Name)]
+    configs = [config for config in spec.Configs if not is_rotated(tx.configs, config.Name)]
+    return replace(request, Spec=replace(spec, Secrets=secrets, Configs=configs))
+
+
+def _copy_admission_results(
+    tx: Transaction, revision: StackRevision, step: DeployStep, written: Iterable[WatchedService]
+) -> None:
+    """Copy the original request's image checks and confinement to the written services."""
+    for watched in written:
+        if check := step.image_checks.get(watched.name):
+            record_check(tx, watched.id, check)
+        if revision.confinement is Confinement.STACK:
+            service = tx.services.require(watched.id)
+            tx.services.update(replace(service, confinement=revision.confinement))
+
+
+def _with_changes(
+    revision: StackRevision, changeset: Changeset, before: StackSnapshot
+) -> StackRevision:
+    """Return a revision that waits for a step's changes, and can undo them."""
+    tx, baseline = changeset.tx, revision.baseline
+    after = take_snapshot(tx, revision.stack, without_ids=revision.pruned_ids)
+    names = {watched.name for watched in changeset.watched}
+    replaced_ids = {c.id for c in before.contents} - {c.id for c in after.contents}
+    replaced_ids.difference_update(revision.pruned_ids)
+    # Map these ids to the baseline's versions, which are older if this deploy replaced another.
+    replaced_ids = list_related_version_ids(tx, baseline.contents, replaced_ids)
+    own_names = names.difference(revision.inherited_names)
+    old_services = {name: before.services[name] for name in own_names & before.services.keys()}
+    new_services = {name: after.services[name] for name in names & after.services.keys()}
+    return replace(
+        revision,
+        snapshot=replace(after, services=revision.snapshot.services | new_services),
+        baseline=replace(
+            baseline,
+            services=baseline.services | old_services,
+            contents=[
+                replace(version, replaced_ns=tx.now_ns) if version.id in replaced_ids else version
+                for version in baseline.contents
+            ],
+        ),
+        watched=[*revision.watched, *changeset.watched],
+        created_ids=[*revision.created_ids, *changeset.created_ids],
+    )

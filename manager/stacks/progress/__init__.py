@@ -1,0 +1,1 @@
+"""Assess the services of a deploy, and judge a release in its watch period."""

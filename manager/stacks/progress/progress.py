@@ -1,0 +1,245 @@
+"""Assess the progress of the services in a deploy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from manager.orchestrator.core.crash_loops import MAX_CRASHES
+from manager.orchestrator.core.immediate import has_rollback_status
+from manager.rollouts.core.crashes import judge_crashes
+from manager.rollouts.core.release import has_new_tasks
+from manager.rollouts.core.waits import describe_with_wait
+from manager.services.core.spec_diff import is_same_release
+from manager.stacks.core.first_starts import list_spared_services
+from manager.stacks.core.members import with_network_names
+from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.progress.crash_loops import find_new_crash_loop, is_any_unavailable
+from manager.stacks.progress.loopback import find_loopback_fault
+from manager.stacks.progress.primaries import require_primaries
+from manager.stacks.progress.readiness import list_new_crashes
+from manager.stacks.progress.restores import AwaitedDump, find_awaited_dump, list_awaited_dumps
+from manager.stacks.progress.task_errors import describe_errors, list_failures
+from manager.stacks.progress.task_progress import assess_tasks, has_stopping_tasks
+from manager.stacks.steps.backups import iter_backup_progress
+from manager.stacks.steps.cleaning import require_cleaning_runs
+from manager.stacks.steps.data import with_copies
+from manager.stacks.steps.services import iter_pending_services
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision, WatchedService
+from manager.state.queries.rollouts import active_rollout, is_halted
+from manager.state.queries.stacks import has_stack_default
+from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
+from skep.process.printable import sanitize_line
+from skep.process.times import SECOND_NS
+
+
+def assess_deploy(
+    view: View | Transaction, revision: StackRevision, now_ns: int
+) -> list[ServiceProgress]:
+    """Return the progress of each service that a deploy, or its rollback, waits for."""
+    services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
+    if revision.state is DeployState.ROLLING_BACK:
+        services += _iter_stopping_services(view, revision, now_ns)
+        return require_primaries(view, revision, services)
+    services = [_check_loopback(view, revision, s, now_ns) for s in services]
+    if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
+        services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
+    services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
+    if revision.judges_release and any(active_rollout(view, s.id) for s in services):
+        services = [_judge_beside_rollout(view, revision, s, now_ns) for s in services]
+    services += iter_pending_services(view, revision, now_ns)
+    services = _with_backups(view, revision, services) if revision.backups else services
+    if (step := revision.step) is not None:
+        services = with_copies(view, revision.stack, services) if step.copies else services
+        services = require_cleaning_runs(view, step, services) if step.cleaning else services
+    return require_primaries(view, revision, services)
+
+
+def _with_backups(
+    view: View | Transaction, revision: StackRevision, services: list[ServiceProgress]
+) -> list[ServiceProgress]:
+    """Show each unfinished backup as the state of its service, which the deploy need not change."""
+    by_name = {service.name: service for service in services}
+    for name, state, message in iter_backup_progress(view, revision):
+        shown, service = by_name.get(name), view.services.find(name=name)
+        if shown is None or shown.state not in (ServiceState.SUPERSEDED, ServiceState.FAILED):
+            service_id = "" if service is None else service.id
+            by_name[name] = ServiceProgress(service_id, name, state, sanitize_line(message))
+    return [*by_name.values()]
+
+
+def _await_restore(
+    view: View | Transaction,
+    revision: StackRevision,
+    progress: ServiceProgress,
+    dumps: list[AwaitedDump],
+    now_ns: int,
+) -> ServiceProgress:
+    """Keep a service that lacks its data from failing. A restore counts as progress."""
+    service = view.services.get(progress.id)
+    dump = service and find_awaited_dump(view, dumps, service)
+    if not service or not dump or progress.state in (ServiceState.READY, ServiceState.SUPERSEDED):
+        return progress
+    restored_ns = 0
+    if dump.restore is not None:
+        restored_ns = now_ns if dump.restore.is_active else dump.restore.meta.updated_ns
+    progress = replace(progress, progress_ns=max(progress.progress_ns, restored_ns))
+    has_only_earlier_crashes = progress.state is ServiceState.CRASHING and all(
+        task.ended_ns <= restored_ns for task in list_failures(view, revision, service)
+    )
+    if not dump.reason and not has_only_earlier_crashes:
+        return progress
+    message = sanitize_line(dump.reason or "its data is restored")
+    return replace(progress, state=ServiceState.STARTING, message=message, errors=())
+
+
+def _assess_service(
+    view: View | Transaction, revision: StackRevision, watched: WatchedService, now_ns: int
+) -> ServiceProgress:
+    progress = ServiceProgress(watched.id, watched.name, ServiceState.READY)
+    service = view.services.get(watched.id)
+    if (
+        service is None
+        or service.is_removed
+        or service.spec.Labels.get(NAMESPACE_LABEL) != revision.stack
+    ):
+        return replace(
+            progress, state=ServiceState.SUPERSEDED, message="another command removed it"
+        )
+    is_changed = service.spec_version != watched.spec_version
+    if is_changed and (verdict := _assess_later_change(view, revision, service)):
+        errors = describe_errors(view, list_failures(view, revision, service))
+        return replace(progress, state=verdict[0], message=verdict[1], errors=errors)
+    if watched.id in revision.ready_ids and not _has_relapsed(view, revision, service):
+        return progress
+    rollout = view.rollouts.get(service.id)
+    if rollout is not None:
+        progress = replace(progress, progress_ns=rollout.since_ns)
+    if rollout is not None and not rollout.is_finished:
+        message = describe_with_wait(view, service, rollout)
+        if not has_stack_default(view, service.spec, STACK_REVISION_NUMBERS):
+            # Label this as the service's revision, since the output also shows the stack's.
+            revision_text = f"on revision {rollout.canary}"
+            message = message.replace(revision_text, f"{revision_text} of the service", 1)
+        return replace(progress, state=_get_rollout_state(rollout), message=message)
+    return assess_tasks(view, revision, service, progress, now_ns)
+
+
+def _has_relapsed(view: View | Transaction, revision: StackRevision, service: Service) -> bool:
+    """Return whether a ready service must be assessed again. A rollout judges crashes itself."""
+    crashes = list_new_crashes(view, revision, service, list_failures(view, revision, service))
+    # Each relapse restarts the deadline, so their number is limited.
+    return any(
+        t.ended_ns >= revision.progress_ns and t.attempt < MAX_CRASHES for t in crashes
+    ) and not any(active_rollout(view, watched.id) for watched in revision.watched)
+
+
+def _check_loopback(
+    view: View | Transaction, revision: StackRevision, progress: ServiceProgress, now_ns: int
+) -> ServiceProgress:
+    """Hold and then fail a service that listens only on loopback, even if it was ready earlier."""
+    if progress.state not in (ServiceState.READY, ServiceState.STARTING):
+        return progress
+    fault = find_loopback_fault(view, revision, view.services.require(progress.id))
+    if fault is None:
+        return progress
+    return replace(
+        progress,
+        state=ServiceState.FAILED if 0 < fault.due_ns <= now_ns else ServiceState.STARTING,
+        message=sanitize_line(fault.message),
+        wake_ns=min(filter(None, (progress.wake_ns, fault.due_ns)), default=0),
+    )
+
+
+def _check_crash_loop(
+    view: View | Transaction,
+    revision: StackRevision,
+    progress: ServiceProgress,
+    services: list[ServiceProgress],
+    now_ns: int,
+) -> ServiceProgress:
+    """Mark a service in a slow crash loop as failed, even if it was ready earlier."""
+    if progress.state not in (ServiceState.READY, ServiceState.STARTING):
+        return progress
+    service = view.services.require(progress.id)
+    crashes = find_new_crash_loop(view, revision, service, now_ns)
+    if crashes is None:
+        return progress
+    # Hold off while a possible dependency is still starting or has only just become ready.
+    others = [s for s in services if s is not progress and s.id not in revision.ready_ids]
+    if any(s.state is ServiceState.READY for s in others) or is_any_unavailable(
+        view, (s.id for s in others if s.state is ServiceState.STARTING)
+    ):
+        return progress
+    return replace(
+        progress,
+        state=ServiceState.FAILED,
+        message=f"its tasks keep failing: {crashes.error}",
+        errors=describe_errors(view, list_failures(view, revision, service)),
+    )
+
+
+def _judge_beside_rollout(
+    view: View | Transaction, revision: StackRevision, progress: ServiceProgress, now_ns: int
+) -> ServiceProgress:
+    """Judge a service by its crashes while another service of the release is in its rollout."""
+    if progress.state not in (ServiceState.READY, ServiceState.STARTING):
+        return progress
+    service = view.services.require(progress.id)
+    if active_rollout(view, service.id) or not has_new_tasks(revision, service):
+        return progress
+    verdict = judge_crashes(view, revision, service, now_ns)
+    if verdict.failure:
+        errors = describe_errors(view, list_failures(view, revision, service))
+        return replace(progress, state=ServiceState.FAILED, message=verdict.failure, errors=errors)
+    if verdict.inconclusive:
+        message = f"holds the rollout back: {verdict.inconclusive}"
+        return replace(progress, message=message, wake_ns=now_ns + SECOND_NS)
+    return progress
+
+
+def _assess_later_change(
+    view: View | Transaction, revision: StackRevision, service: Service
+) -> tuple[ServiceState, str] | None:
+    """Assess a spec change made during the deploy, ignoring scaling and secret rotations."""
+    status = service.update_status
+    if status is not None and has_rollback_status(service):
+        return ServiceState.FAILED, status.Message
+    spec, baseline = with_network_names(view, service.spec), revision.baseline
+    target = baseline if revision.state is DeployState.ROLLING_BACK else revision.snapshot
+    if is_same_release(spec, target.services[spec.Name].spec):
+        return None
+    if spec.Name in baseline.services and is_same_release(spec, baseline.services[spec.Name].spec):
+        return ServiceState.FAILED, "the service was changed back"
+    return ServiceState.SUPERSEDED, "another command updated it"
+
+
+def _get_rollout_state(rollout: Rollout) -> ServiceState:
+    if rollout.state is RolloutState.PAUSED:
+        return ServiceState.HALTED if is_halted(rollout) else ServiceState.PAUSED
+    is_starting = rollout.state is RolloutState.STARTING
+    return ServiceState.STARTING if is_starting else ServiceState.ROLLING_OUT
+
+
+def _iter_stopping_services(
+    view: View | Transaction, revision: StackRevision, now_ns: int
+) -> Iterator[ServiceProgress]:
+    """Yield the services that a rollback removes, while their tasks are still running."""
+    for service in list_spared_services(view, revision, now_ns):
+        message = "is removed once its new database is initialized"
+        yield ServiceProgress(
+            service.id,
+            service.spec.Name,
+            ServiceState.STOPPING,
+            message,
+            wake_ns=now_ns + SECOND_NS,
+        )
+    for service in filter(None, map(view.services.get, revision.created_ids)):
+        if has_stopping_tasks(view, service):
+            yield ServiceProgress(service.id, service.spec.Name, ServiceState.STOPPING)

@@ -1,0 +1,1 @@
+"""The kinds of work in a deploy's steps. table.py lists them."""

@@ -1,0 +1,1 @@
+"""Write a stack's spec, or an earlier snapshot, into a transaction."""
