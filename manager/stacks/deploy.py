@@ -40,8 +40,10 @@ from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.shown_notes import mark_new_notes, record_shown_notes
 from manager.stacks.credentials.unfinished import record_choice
 from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
-from manager.stacks.plan.order import divide_into_steps, simulate_steps
+from manager.stacks.plan.order import divide_into_steps
 from manager.stacks.request import open_sealed_secrets
+from manager.stacks.rules import read_rules
+from manager.stacks.steps.services import simulate_steps
 from manager.stacks.transitions import start_revision
 from manager.stacks.write.apply import apply_spec
 from manager.stacks.write.changeset import Changeset, describe_rejection
@@ -54,7 +56,6 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.stack import StackRevision, StackSnapshot
-from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.local_images import list_older_node_ids
 from manager.state.queries.secret_versions import list_versions
 from manager.state.queries.stacks import find_latest
@@ -62,7 +63,6 @@ from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, PLANS_DURING_DEPLOYS, VOLUME_HOMES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
 from skep.api.labels.table.rollouts import ROLLOUT_BAKE
@@ -126,8 +126,7 @@ async def plan_stack(env: RolloutsEnv, request: StackDeployRequest) -> StackPlan
     try:
         check_idle(view, request.Spec.Name, may_replace=bool(find_replaced(view, request)))
     except (DeployInProgress, JobInProgress) as error:
-        has_new_defaults = plan.Defaults and plan.Defaults.includes(PLANS_DURING_DEPLOYS)
-        if not has_new_defaults and is_change_disabled(view, PLANS_DURING_DEPLOYS):
+        if not read_rules(view, plan.Stack, plan.Defaults).refuses_plans_during_deploys:
             plan = replace(plan, Warnings=[error.message, *plan.Warnings])
         else:
             plan = replace(plan, Errors=[error.message, *plan.Errors])
@@ -289,7 +288,7 @@ def _simulate_deploy(
         warn_of_older_nodes(changeset, older_ids)
         warn_of_unfetched_mounts(changeset)
         check_same_node(changeset, baseline)
-        if changeset.defaults.includes(VOLUME_HOMES):
+        if changeset.rules.pins_volumes:
             changeset.plan_notes += iter_plan_notes(tx, stack, changeset.pruned_ids)
         changes = forecast_changes(changeset)
         add_deploy_hazards(changeset, request, baseline, backups, rights)
@@ -354,7 +353,7 @@ def _compute_plan_id(changeset: Changeset, request: StackDeployRequest) -> str:
     # The change that creates a service lists no fields, so add the source of each built image.
     # With the newer defaults, add the whole spec.
     content += "".join(BUILT_FROM.read(spec.Labels) for spec in request.Spec.Services).encode()
-    if not changeset.defaults.includes(CAREFUL_PLANS):
+    if not changeset.rules.has_careful_plans:
         return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
     new_names = {c.Name for c in changeset.changes if (c.Kind, c.Action) == ("service", "create")}
     new_specs = [spec for spec in request.Spec.Services if spec.Name in new_names]

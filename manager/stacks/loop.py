@@ -13,10 +13,7 @@ from manager.loops.delay_queue import DelayQueue
 from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.stacks.machine import advance
 from manager.stacks.progress.failed_tasks import is_failure, select_failed_tasks
-from manager.stacks.progress.progress import assess_deploy
-from manager.stacks.steps.backups import has_unstarted_backups, list_failed_commands, start_backups
-from manager.stacks.steps.data import has_copy_work, list_failed_copies, update_copies
-from manager.stacks.steps.images import list_leftover_pull_tasks, remove_leftover_pull_tasks
+from manager.stacks.steps.table import assess_deploy, find_work, list_step_failures
 from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
 from manager.stacks.watcher import CHECK_INTERVAL_NS, ReleaseWatcher
@@ -102,10 +99,9 @@ class StackLoop:
 
     async def _reconcile_stack(self, stack: str) -> None:
         view, now_ns, started_s = self._store.view(), self._now_ns(), self._clock.now_s()
-        # These also follow a deploy that was aborted, or a stack that was removed.
-        if (has_pulls := list_leftover_pull_tasks(view, stack)) or has_copy_work(view, stack):
-            change = remove_leftover_pull_tasks if has_pulls else update_copies
-            await self._store.update(partial(change, stack=stack))
+        # Such work also follows a deploy that was aborted, or a stack that was removed.
+        if do_work := find_work(view, stack):
+            await self._store.update(lambda tx: do_work(tx, stack))
             self._queue.add(stack)
             return
         revision = find_latest(view, stack)
@@ -117,8 +113,6 @@ class StackLoop:
         self._active_stacks.add(stack)
         if revision.watch_ns and revision.watch is None:
             await self._watcher.record_earlier_errors(revision)
-        if has_unstarted_backups(view, revision):
-            await self._store.update(partial(start_backups, stack=stack))
         services = assess_deploy(view, revision, now_ns)
         advanced, due_ns = advance(revision, services, now_ns)
         self._queue.cool_down(stack, started_s, self._clock.now_s())
@@ -131,7 +125,7 @@ class StackLoop:
         if is_failure(revision, advanced):
             tasks = select_failed_tasks(view, revision, services)
             failed_tasks = await read_failed_tasks(self._open_stream, self._clock, view, tasks)
-            failed_tasks += list_failed_commands(view, revision) + list_failed_copies(view, stack)
+            failed_tasks += list_step_failures(view, revision)
         if advanced is not revision:
             await self._store.update(
                 partial(advance_deploy, stack=stack, failed_tasks=failed_tasks)

@@ -39,18 +39,17 @@ from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.machine import fail
 from manager.stacks.progress.exited_servers import iter_rerun_hazards
+from manager.stacks.rules import read_revision_rules, read_rules
 from manager.stacks.transitions import store_revision, undo_deploy
 from manager.stacks.write.apply import apply_snapshot
 from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
-from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import find_latest, list_revisions, list_services
 from manager.state.queries.volume_ids import VolumeID
 from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.behavior_changes.v0_5 import EQUAL_REVISIONS, HURRIED_ROLLBACKS
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.hazards import HazardKind, describe_stop, list_unaccepted
 from skep.api.types.stacks import (
@@ -134,7 +133,7 @@ async def roll_back_stack(
         require_acceptance(changeset, plan.Hazards, request.Accept)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
-        changes = reword_for_rollback(response.Changes, changeset.defaults)
+        changes = reword_for_rollback(response.Changes, changeset.rules)
         return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 
     return await env.store.update(change)
@@ -156,10 +155,8 @@ def _find_hurried_rollback(
     running = find_in_progress(tx, stack)
     if running is None or request.Revision or not request.Immediate:
         return None
-    is_rollback = (
-        running.summary.startswith(ROLLBACK_SUMMARY) and running.state is DeployState.DEPLOYING
-    )
-    return running if is_rollback and running.defaults.includes(HURRIED_ROLLBACKS) else None
+    is_rollback = running.restored_number and running.state is DeployState.DEPLOYING
+    return running if is_rollback and read_revision_rules(tx, running).hurries_rollbacks else None
 
 
 def _simulate_rollback(
@@ -167,9 +164,8 @@ def _simulate_rollback(
 ) -> tuple[StackSnapshot, StackRollbackPlan]:
     """Return a rollback's target and plan. Errors: NotFound, DeployInProgress."""
     if hurried := _find_hurried_rollback(tx, stack, request):
-        number = int(hurried.summary.removeprefix(ROLLBACK_SUMMARY))
         return StackSnapshot(), StackRollbackPlan(
-            Stack=stack, Revision=number, Defaults=hurried.defaults
+            Stack=stack, Revision=hurried.restored_number, Defaults=hurried.defaults
         )
     if find_in_progress(tx, stack) is not None and not request.Revision:
         return StackSnapshot(), _simulate_abort(tx, stack, request)
@@ -203,7 +199,7 @@ def _apply_revision(
         changeset.warnings.append(_ONLY_SECRETS_WARNING.format(number=target.number))
         if keeps_values and has_no_flag:
             changeset.hazards += iter_failed_release_hazards(tx, changeset.stack)
-    elif not (has_effect or request.Revision) and is_change_disabled(tx, EQUAL_REVISIONS):
+    elif not (has_effect or request.Revision) and not changeset.rules.skips_equal_revisions:
         changeset.warnings.append(_EQUAL_REVISION_WARNING.format(number=target.number))
 
 
@@ -266,7 +262,7 @@ def _to_rollback_plan(
     return StackRollbackPlan(
         Stack=changeset.stack,
         Revision=number,
-        Changes=reword_for_rollback(changes, changeset.defaults),
+        Changes=reword_for_rollback(changes, changeset.rules),
         Warnings=[*dict.fromkeys(changeset.warnings)],
         Errors=changeset.errors,
         Hazards=changeset.list_hazards(),
@@ -294,8 +290,8 @@ def _find_rollback_target(
         raise NotFound(f"stack {stack} has no history: only `skep stack deploy` records one")
     deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
     is_current = revisions[-1] is find_matching_revision(tx, stack, current)
-    earlier = list_predecessors(deployed) if is_current else deployed
-    if is_current and not is_change_disabled(tx, EQUAL_REVISIONS):
+    earlier = list_predecessors(deployed, read_rules(tx, stack)) if is_current else deployed
+    if is_current and read_rules(tx, stack).skips_equal_revisions:
         # A rollback would never get past a revision that equals the current one.
         earlier = [revision for revision in earlier if revision.snapshot != deployed[-1].snapshot]
     candidates = [r for r in deployed if r.number == number] if number else earlier

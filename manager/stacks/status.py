@@ -19,16 +19,22 @@ from manager.stacks.environment_status import render_environment
 from manager.stacks.machine import advance
 from manager.stacks.progress.exited_servers import list_completed_tasks
 from manager.stacks.progress.outages import is_down
-from manager.stacks.progress.progress import assess_deploy
 from manager.stacks.progress.readiness import describe_unproven
 from manager.stacks.progress.request_errors import assess_requests
+from manager.stacks.rules import read_revision_rules
+from manager.stacks.steps.table import assess_deploy
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.previews import list_previews
-from manager.state.queries.stacks import NoSuchStack, find_latest, list_revisions, list_services
+from manager.state.queries.stacks import (
+    NoSuchStack,
+    find_latest,
+    get_defaults,
+    list_revisions,
+    list_services,
+)
 from manager.tasks.index_cache import TaskIndexCache
-from skep.api.behavior_changes.v0_5 import UNCHANGED_OUTAGES
 from skep.api.errors import NotFound
 from skep.api.types.revisions import RevisionDiff
 from skep.api.types.stacks import (
@@ -36,7 +42,6 @@ from skep.api.types.stacks import (
     DeployPhase,
     DeployState,
     ServiceState,
-    StackDefaults,
     StackErrors,
     StackHistoryEntry,
     StackServiceStatus,
@@ -113,7 +118,7 @@ def _mark_outages(
     An earlier revision counts too, since a queued deploy may start while its client still waits.
     """
     is_settled = revision.state in (DeployState.DEPLOYED, DeployState.PAUSED)
-    if not is_settled or not revision.defaults.includes(UNCHANGED_OUTAGES):
+    if not is_settled or not read_revision_rules(view, revision).reports_unchanged_outages:
         return status
     names = {s.Name for s in status.Services if s.State in (None, ServiceState.READY)}
     names &= revision.snapshot.services.keys()
@@ -175,7 +180,7 @@ def _describe(
         Name=stack,
         Revision=None if revision is None else to_history_entry(revision),
         Services=described,
-        Defaults=StackDefaults.V0_3 if revision is None else revision.defaults,
+        Defaults=get_defaults(view, stack) if revision is None else revision.defaults,
         Environment=render_environment(view, stack),
     )
 

@@ -2,53 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
 from functools import partial
 
 from msgspec.structs import replace
 
-from manager.access.admission import changes
-from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.maintenance import list_page_configs
-from manager.networks.operations import delete_network
-from manager.secrets.core.versions import remove_version, retire_version
-from manager.secrets.operations import check_unused
-from manager.services.remove import delete_service
-from manager.stacks.core.first_starts import list_interruptions, list_spared_services
+from manager.stacks.core.first_starts import list_interruptions
 from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
 from manager.stacks.core.hotfix import list_written_services, mark_superseded, take_over
-from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
+from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.started_jobs import describe_completed_jobs
 from manager.stacks.credentials.baseline import with_deployed_secrets
 from manager.stacks.credentials.secrets import keep_guard_secrets
 from manager.stacks.credentials.unfinished import choose_credentials
 from manager.stacks.credentials.variables import find_same_code
 from manager.stacks.machine import advance, fail, without_next_steps
-from manager.stacks.plan.order import write_step
 from manager.stacks.progress.failed_tasks import is_failure
-from manager.stacks.progress.progress import assess_deploy
 from manager.stacks.progress.watch import begin_watch, end_watch, with_release_checks
-from manager.stacks.steps.backups import cancel_backups
-from manager.stacks.steps.cleaning import record_cleaning, start_cleaning_jobs
-from manager.stacks.steps.images import create_pull_tasks, remove_leftover_pull_tasks
+from manager.stacks.steps.table import assess_deploy, begin_step, cancel_step, find_work
 from manager.stacks.write.apply import apply_baseline
 from manager.stacks.write.changeset import Changeset
-from manager.stacks.write.secrets_and_configs import get_kind
-from manager.state.core.secret_references import list_secret_and_config_ids
+from manager.stacks.write.removal import authorize_writes, remove_new_services, remove_objects
 from manager.state.core.transaction import Transaction
-from manager.state.objects.config import Config
-from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.releases import record_release
-from manager.state.queries.secret_versions import get_original_name, is_older_version
-from manager.state.queries.stacks import (
-    find_latest,
-    get_defaults,
-    list_referring_revisions,
-    list_services,
-)
-from skep.api.errors import SkepError
-from skep.api.ids import new_object_id
+from manager.state.queries.stacks import find_latest, get_defaults
 from skep.api.types.stacks import DeployState, FailedTask, WatchState
 
 _ROLLBACK_AUTHOR = "failed deploy"
@@ -127,7 +105,7 @@ def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] |
     revision = find_latest(tx, stack)
     if revision is not None and not revision.state.is_final:
         if revision.state is DeployState.ROLLING_BACK:
-            _remove_new_services(tx, revision)
+            remove_new_services(tx, revision)
         advanced, _ = advance(revision, assess_deploy(tx, revision, tx.now_ns), tx.now_ns)
         if is_failure(revision, advanced):
             if failed_tasks is None:
@@ -135,16 +113,16 @@ def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] |
             advanced = replace(advanced, failed_tasks=[*revision.failed_tasks, *failed_tasks])
         if advanced is not revision:
             store_revision(tx, revision, advanced)
-    remove_leftover_pull_tasks(tx, stack)
+    if do_work := find_work(tx, stack):
+        do_work(tx, stack)
 
 
 def store_revision(tx: Transaction, before: StackRevision, revision: StackRevision) -> None:
     """Store a changed revision, together with the effects of its new state or step."""
     if revision.state is DeployState.DEPLOYING and before.next_steps != revision.next_steps:
-        record_cleaning(tx, before, revision)
-        revision = _begin_step(tx, revision)
+        revision = begin_step(tx, before, revision)
     if revision.state in (DeployState.ROLLING_BACK, DeployState.SUPERSEDED):
-        cancel_backups(tx, before)
+        cancel_step(tx, before)
     if revision.state is DeployState.ROLLING_BACK and before.state is not revision.state:
         revision = _roll_back(tx, revision)
     if not revision.state.is_final:
@@ -162,7 +140,7 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
         return
     is_deployed = revision.state is DeployState.DEPLOYED
     obsolete_ids = revision.pruned_ids if is_deployed else revision.created_ids
-    in_use = _remove_objects(tx, revision, obsolete_ids)
+    in_use = remove_objects(tx, revision, obsolete_ids)
     notes = [f"not removed, because they are in use: {', '.join(in_use)}"] if in_use else []
     notes += list_interruptions(tx, revision)
     if notes:
@@ -171,22 +149,11 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
         )
 
 
-def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Start a step's pulls, or apply its writes. Fail the deploy if they are now rejected."""
-    create_pull_tasks(tx, revision, new_object_id)
-    revision, errors = write_step(
-        tx, revision, partial(_authorize_writes, tx, revision, is_undo=False)
-    )
-    if errors:
-        return fail(revision, "; ".join(errors), tx.now_ns)
-    return start_cleaning_jobs(tx, revision)
-
-
 def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
     """Undo a deploy, best-effort. New services are removed first, to free ports and host names."""
-    _remove_new_services(tx, revision)
+    remove_new_services(tx, revision)
     changeset = Changeset(
-        tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_authorize_writes, tx, revision)
+        tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(authorize_writes, tx, revision)
     )
     changeset.cause = revision.reason if revision.judges_release else ""
     revision = keep_guard_secrets(changeset, revision)
@@ -247,72 +214,3 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
         entitlements=None,
         known_failures={},
     )
-
-
-def _authorize_writes(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
-    """Authorize the current savepoint's writes, as ownership may have changed since the request."""
-    if revision.entitlements is not None:
-        changes.admit_deploy_step(tx, revision, is_undo=is_undo)
-
-
-def _remove_new_services(tx: Transaction, revision: StackRevision) -> None:
-    spared_ids = {service.id for service in list_spared_services(tx, revision, tx.now_ns)}
-    _remove_services(tx, revision, [id_ for id_ in revision.created_ids if id_ not in spared_ids])
-
-
-def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> None:
-    for service in filter(None, map(tx.services.get, object_ids)):
-        if not service.is_removed:
-            _try_removal(tx, revision, partial(delete_service, tx, service))
-
-
-def _remove_objects(
-    tx: Transaction, revision: StackRevision, object_ids: Collection[str]
-) -> list[str]:
-    """Remove the given objects and the old versions of pruned secrets and configs.
-
-    Returns the names of the objects that could not be removed because they are in use. A removed
-    secret that a revision still references is retained as an older version.
-    """
-    _remove_services(tx, revision, object_ids)
-    in_use = [
-        network.spec.Name
-        for network in filter(None, map(tx.networks.get, object_ids))
-        if not _try_removal(tx, revision, partial(delete_network, tx, network))
-    ]
-    services = list_services(tx, revision.stack)
-    specs = [spec for s in services for spec in (s.spec, s.previous_spec) if spec is not None]
-    referenced_ids = {
-        id_ for spec in specs for id_ in list_secret_and_config_ids(spec.TaskTemplate)
-    }
-    for version in list_secrets_and_configs(tx, revision.stack):
-        is_listed = version.id in object_ids
-        if is_listed or (_is_pruned(tx, version) and version.id not in referenced_ids):
-            is_removed = _try_removal(tx, revision, partial(_remove_secret_or_config, tx, version))
-            in_use += [version.spec.Name] if is_listed and not is_removed else []
-    return in_use
-
-
-def _is_pruned(tx: Transaction, version: Secret | Config) -> bool:
-    """Return whether the secret or config was pruned, so that it has no current version."""
-    return tx.rows(get_kind(version).table).find(name=get_original_name(version)) is None
-
-
-def _try_removal(tx: Transaction, revision: StackRevision, remove: Callable[[], None]) -> bool:
-    try:
-        with tx.savepoint():
-            remove()
-            _authorize_writes(tx, revision)
-    except SkepError:
-        return False
-    return True
-
-
-def _remove_secret_or_config(tx: Transaction, version: Secret | Config) -> None:
-    kind = get_kind(version)
-    check_unused(tx, kind, version)
-    if not list_referring_revisions(tx, {version.id}):
-        remove_version(tx, kind.table, version)
-    elif not is_older_version(version):
-        retire_version(tx, kind.table, version)
-    check_ca_references(tx, version.spec.Name)

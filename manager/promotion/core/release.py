@@ -26,7 +26,7 @@ from skep.api.labels.table.services import BUILD_RECORD_KEYS, BUILT_FROM, Condit
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.promotion import ReleasedImage, RunningRelease
 from skep.api.types.stack_builds import MAX_LISTED_HOLDERS, is_built_from
-from skep.api.types.stacks import ROLLBACK_SUMMARY, DeployState, WatchState
+from skep.api.types.stacks import DeployState, WatchState
 from skep.api.types.tasks import Placement
 
 _BUILD_LABELS: Final = (BUILT_FROM.name, *BUILD_RECORD_KEYS)
@@ -107,10 +107,7 @@ def _iter_past_problems(revisions: Sequence[StackRevision], number: int) -> Iter
     if revision is None:
         yield f"its revision {number} is no longer in its history"
     yield from _iter_deploy_problems(revision)
-    rollbacks = (
-        r for r in revisions if r.number > number and r.summary.startswith(ROLLBACK_SUMMARY)
-    )
-    if any(int(r.summary.removeprefix(ROLLBACK_SUMMARY)) < number for r in rollbacks):
+    if any(0 < r.restored_number < number < r.number for r in revisions):
         yield f"its revision {number} has been rolled back"
 
 

@@ -38,14 +38,12 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import node_volume_id
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.node_status import get_node_name, is_down_but_serving
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_state import is_active
-from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, SAFE_UPDATES, VOLUME_HOMES
 from skep.api.labels.host_access import is_allowed_by, list_privileges
 from skep.api.types.claims import describe_outside_writer
 from skep.api.types.hazards import Hazard, HazardKind
@@ -64,7 +62,7 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
         check_writers(changeset)
     forecasts = _simulate_scheduling(changeset)
     changeset.hazards += list_downtime_hazards(changeset, forecasts)
-    if changeset.defaults.includes(CAREFUL_PLANS):
+    if changeset.rules.has_careful_plans:
         changeset.hazards += list_outage_hazards(changeset)
         changeset.hazards += _iter_down_node_hazards(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
@@ -82,7 +80,7 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
     placed: list[Task] = []
     services = [tx.services.require(watched.id) for watched in changeset.watched]
     forecasts = forecast_tasks(tx, services, placed.append)
-    if not changeset.defaults.includes(VOLUME_HOMES):  # newer defaults pin all data to a node
+    if not changeset.rules.pins_volumes:  # newer defaults pin all data to a node
         kept = [s for s in list_services(tx, changeset.stack) if s.id not in changeset.pruned_ids]
         changeset.hazards += list_data_hazards(tx, kept, placed)
     else:
@@ -223,7 +221,7 @@ def _explain_downtime(
     if conflict := explain_conflict(tx, service) or (
         source and f"it writes to the volume {source}"
     ):
-        pins_volumes = changeset.defaults.includes(VOLUME_HOMES)
+        pins_volumes = changeset.rules.pins_volumes
         remedy = "deploy when a short downtime is acceptable"
         # Suggest the label only for named volumes: an anonymous volume cannot be labelled.
         names = {mount.Source for mount in list_mounts(service.spec.TaskTemplate)}
@@ -241,8 +239,8 @@ def _explain_downtime(
         return f"because {conflict}", remedy
     remedy = f"if two of its tasks may run at once, add {start_first}"
     reason = explain_no_overlap(tx, service)
-    if not reason and not changeset.defaults.includes(SAFE_UPDATES):
-        remedy = f"deploy with `{suggest_defaults_flag(tx)}`, or add {start_first}"
+    if not reason and not changeset.rules.starts_first:
+        remedy = f"deploy with `{changeset.rules.defaults_flag}`, or add {start_first}"
         return "by the stack's defaults", remedy
     return f"because {reason or 'its rollback order is stop-first'}", remedy
 

@@ -11,7 +11,6 @@ from manager.stacks.write.changeset import Changeset
 from manager.state.queries.mounts import list_mounts
 from manager.trust.core.checks import get_image
 from skep.api.anonymous_volumes import SCRATCH_DIRECTORIES
-from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.databases import is_database
 from skep.api.labels.table.services import BUILT_FILES, VOLUME_FROM_IMAGE
 from skep.api.mount_targets import clean_target
@@ -61,7 +60,7 @@ def _is_filled_once(changeset: Changeset, spec: ServiceSpec, files: VolumeFiles)
     if mount is not None and mount.Source:
         return mount.Type == "volume" and not (mount.VolumeOptions and mount.VolumeOptions.NoCopy)
     consumer = build_consumer(spec, changeset.stack, has_auto_claims=True)
-    if not (consumer and changeset.defaults.includes(VOLUME_HOMES)) or spec.Mode.ReplicatedJob:
+    if not (consumer and changeset.rules.pins_volumes) or spec.Mode.ReplicatedJob:
         return False
     if mount is None:
         return files.IsDeclared and files.Path not in SCRATCH_DIRECTORIES

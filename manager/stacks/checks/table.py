@@ -32,7 +32,6 @@ from manager.state.queries.variables import hide_contents
 from manager.state.queries.volume_ids import VolumeID
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, KEPT_VARIABLES
 from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, HazardKind, describe_stop, list_unaccepted
 from skep.api.types.stacks import StackDeployRequest
@@ -111,7 +110,7 @@ def require_acceptance(
     """Check the hazards of a transaction, and those of its plan. Errors: HazardsNotAccepted."""
     hazards = {hazard.Name: hazard for hazard in (*planned, *changeset.list_hazards())}
     unaccepted = list_unaccepted(hazards.values(), accepted)
-    if unaccepted and changeset.defaults.includes(BLOCKING_HAZARDS) and not changeset.errors:
+    if unaccepted and changeset.rules.stops_at_hazards and not changeset.errors:
         raise HazardsNotAccepted(describe_stop(changeset.stack, unaccepted))
     changeset.warnings += [
         f"--accept {name} has no effect, since no hazard has this name: remove it"
@@ -123,7 +122,7 @@ def require_acceptance(
 def _review_password_changes(changeset: Changeset, before: Specs, after: Specs) -> None:
     changes = map_password_changes(changeset.tx, before, after)
     changeset.hazards += iter_lockout_hazards(changeset.tx, changes, after)
-    if changeset.defaults.includes(KEPT_VARIABLES):
+    if changeset.rules.keeps_variables:
         changeset.changed_databases = [n for n, c in changes.items() if c.has_manual_password]
     else:
         changes = {name: change for name, change in changes.items() if change.passwords}

@@ -13,15 +13,15 @@ from msgspec.structs import replace
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.scheduler.core.filters import normalize_architecture
 from manager.scheduler.core.scopes import may_run_on
+from manager.stacks.rules import read_rules
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import assume_registered, get_node_name
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.stacks import list_services
-from manager.upgrades.core.features import get_schema
 from skep.api.errors import InvalidArgument
-from skep.api.labels.table.services import BUILD_RECORD_KEYS, BUILT_FILES, BUILT_FROM
+from skep.api.labels.table.services import BUILD_RECORD_KEYS, BUILT_FROM
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
 from skep.api.types.stack_builds import (
@@ -154,7 +154,7 @@ def _plan_build(
         Problem=problem,
         Deployed=deployed,
         HasBases=bool(query.Bases),
-        AcceptsRecords=view.schema >= get_schema(BUILT_FILES),
+        AcceptsRecords=read_rules(view, stack).stores_build_records,
     )
 
 

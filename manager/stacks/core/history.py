@@ -12,25 +12,22 @@ from manager.orchestrator.core.kept_variables import merge_former_credentials
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.shown_notes import list_shown_digests
-from manager.state.core.additions import FIELDS
+from manager.stacks.rules import StackRules, read_revision_rules, read_rules
 from manager.state.core.query import Rows, View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.secret_versions import T, get_original_name, list_older_versions
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
-from manager.upgrades.core.features import REVISION_NOTES, FeatureUnavailable
-from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS, CHECKOUT_COMMITS, SECOND_ROLLBACK
+from manager.upgrades.core.features import REVISION_NOTES
 from skep.api.errors import InvalidArgument
 from skep.api.types.stacks import (
     DIRTY_SUFFIX,
     MAX_COMMIT_LENGTH,
     MAX_MESSAGE_LENGTH,
-    ROLLBACK_SUMMARY,
     DeployState,
     FieldChange,
     StackChange,
-    StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackProject,
@@ -108,26 +105,24 @@ def trim_history(tx: Transaction, stack: str) -> None:
     others = [revision for revision in revisions if revision.state is not DeployState.DEPLOYED]
     for revision in (*deployed[:-KEPT_REVISIONS], *others[:-KEPT_REVISIONS]):
         tx.stack_revisions.remove(revision.id)
-    if len(deployed) > KEPT_REVISIONS and tx.schema >= FIELDS[StackRevision]["former_credentials"]:
+    if len(deployed) > KEPT_REVISIONS and read_rules(tx, stack).stores_former_credentials:
         oldest = deployed[-KEPT_REVISIONS]
         merged = reduce(merge_former_credentials, deployed[:-KEPT_REVISIONS], oldest)
         if merged != oldest:
             tx.stack_revisions.update(merged)
 
 
-def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
+def list_predecessors(deployed: Sequence[StackRevision], rules: StackRules) -> list[StackRevision]:
     """Return the revisions that precede the currently deployed revision, oldest first.
 
     A rollback counts as the revision that it restored, so a second rollback goes further back.
     With the 0.3.0 defaults, a second rollback undoes the first, as scripts for 0.3.0 expect.
     """
-    current = deployed[-1]
-    number = current.number
-    if current.defaults.includes(SECOND_ROLLBACK):
+    number = deployed[-1].number
+    if rules.rolls_back_further:
         for revision in reversed(deployed):
-            restored = revision.summary.removeprefix(ROLLBACK_SUMMARY)
-            if revision.number == number and restored.isdecimal():
-                number = int(restored)
+            if revision.number == number and revision.restored_number:
+                number = revision.restored_number
     return [revision for revision in deployed if revision.number < number]
 
 
@@ -148,9 +143,7 @@ def _is_only_version(rows: Rows[T], version: T) -> bool:
     return not list_older_versions(rows, get_original_name(version))
 
 
-def reword_for_rollback(
-    changes: Sequence[StackChange], defaults: StackDefaults
-) -> list[StackChange]:
+def reword_for_rollback(changes: Sequence[StackChange], rules: StackRules) -> list[StackChange]:
     """Reword a rollback's changes, so that earlier content is not called "new content"."""
 
     def reword(field: FieldChange) -> FieldChange:
@@ -158,7 +151,7 @@ def reword_for_rollback(
         placeholders = ("(present content)", "(content of that revision)")
         return FieldChange(field.Path, *placeholders) if is_content else field
 
-    if not defaults.includes(CAREFUL_PLANS):  # scripts may depend on the old wording
+    if not rules.has_careful_plans:  # scripts may depend on the old wording
         return [*changes]
     return [replace(change, Fields=[*map(reword, change.Fields)]) for change in changes]
 
@@ -190,8 +183,8 @@ def record_notes(
     """Store a request's message and commit on its new revision. Errors: FeatureUnavailable."""
     message = request.Message
     commit = request.Commit if isinstance(request, StackDeployRequest) else ""
-    if (message or commit) and tx.schema < REVISION_NOTES.schema:
-        raise FeatureUnavailable(REVISION_NOTES)
+    if message or commit:
+        read_rules(tx, stack).require(REVISION_NOTES)
     if isinstance(request, StackDeployRequest) and not (request.KeepsImages or response.IsAborted):
         _record_image_commit(tx, stack, commit or request.CheckoutCommit)
     if response.IsUnchanged or response.IsAborted:
@@ -199,10 +192,9 @@ def record_notes(
         return replace(response, Warnings=[*response.Warnings, *warnings])
     *earlier, revision = list_revisions(tx, stack)
     if isinstance(request, StackRollbackRequest):
-        target = revision.summary.removeprefix(ROLLBACK_SUMMARY)
-        if origin := next((r for r in earlier if str(r.number) == target), None):
+        if origin := next((r for r in earlier if r.number == revision.restored_number), None):
             commit, revision = origin.commit, replace(revision, image_commits=origin.image_commits)
-    elif not commit and revision.defaults.includes(CHECKOUT_COMMITS):
+    elif not commit and read_revision_rules(tx, revision).records_checkout_commits:
         # A commit adds columns to the history, which scripts written for 0.3.0 do not expect.
         commit = request.CheckoutCommit
     if isinstance(request, StackDeployRequest) and request.PromotedFrom:
@@ -214,7 +206,7 @@ def record_notes(
 def _record_image_commit(tx: Transaction, stack: str, commit: str) -> None:
     """Note that the newest revision has a commit's images, even if its deploy changed nothing."""
     latest = find_latest(tx, stack)
-    can_store = tx.schema >= FIELDS[StackRevision]["image_commits"]
+    can_store = read_rules(tx, stack).stores_image_commits
     if can_store and latest and commit not in ("", *latest.image_commits):
         commits = [*latest.image_commits, commit][-_MAX_IMAGE_COMMITS:]
         tx.stack_revisions.update(replace(latest, image_commits=commits))

@@ -14,28 +14,23 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from manager.orchestrator.core.exclusive_jobs import is_open_attempt
+from manager.stacks.rules import read_rules
 from manager.state.core.query import View
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.objects.stack import (
-    SavedContent,
-    StackRevision,
-    StackSnapshot,
-    WatchedService,
-)
+from manager.state.objects.stack import SavedContent, StackRevision, StackSnapshot, WatchedService
 from manager.state.queries.node_status import is_down_but_serving, is_up
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_current_since_ns,
     get_original_name,
 )
-from manager.state.queries.stacks import find_latest, keeps_old_behavior
-from skep.api.behavior_changes.v0_5 import EXCLUSIVE_JOBS
+from manager.state.queries.stacks import find_latest
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.stacks import DeployState, StackDeployRequest
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDeployRequest
 from skep.api.types.tasks import TaskState
 
 
@@ -64,7 +59,9 @@ def is_running_job(view: View | Transaction, service: Service) -> bool:
     """Return whether a service is a job, other than a cron job, with a starting or running task."""
     if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return False
-    awaits_node = not keeps_old_behavior(view, service.spec, EXCLUSIVE_JOBS)
+    awaits_node = read_rules(
+        view, service.spec.Labels.get(NAMESPACE_LABEL, "")
+    ).awaits_unreported_jobs
     return any(
         is_up(node := view.nodes.get(task.node_id))
         or (awaits_node and is_down_but_serving(node) and task.desired_state is TaskState.COMPLETE)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.types.stacks import ServiceState
+from skep.process.printable import sanitize_line
 
 
 class ServiceProgress(Struct, frozen=True):
@@ -31,3 +35,15 @@ class ServiceProgress(Struct, frozen=True):
     def waits_for_data(self) -> bool:
         """Whether it waits for a backup or a data copy."""
         return self.is_copying or self.state is ServiceState.BACKING_UP
+
+
+def overlay_progress(
+    services: Iterable[ServiceProgress], work: Iterable[ServiceProgress]
+) -> list[ServiceProgress]:
+    """Show a step's work as the state of its services, unless they have ended the deploy."""
+    by_name = {service.name: service for service in services}
+    for progress in work:
+        shown = by_name.get(progress.name)
+        if shown is None or shown.state not in (ServiceState.SUPERSEDED, ServiceState.FAILED):
+            by_name[progress.name] = replace(progress, message=sanitize_line(progress.message))
+    return [*by_name.values()]

@@ -8,9 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.state.core.additions import FIELDS
+from manager.stacks.rules import read_rules
 from manager.state.core.transaction import Transaction
-from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import find_latest, list_revisions
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import DeployState
@@ -31,9 +30,10 @@ def mark_new_notes(
 ) -> list[PlanNote]:
     """Return each note once, with IsNew. Beside older managers, each change repeats all notes."""
     shown = set(list_shown_digests(tx, stack))
+    can_store = read_rules(tx, stack).stores_shown_notes
     by_digest = {_compute_digest(note): note for note in notes}
     return [
-        replace(note, IsNew=digest not in shown if _can_store(tx) else has_changes)
+        replace(note, IsNew=digest not in shown if can_store else has_changes)
         for digest, note in by_digest.items()
     ]
 
@@ -42,12 +42,8 @@ def record_shown_notes(tx: Transaction, stack: str, notes: Sequence[PlanNote]) -
     """Store the notes' digests in the newest revision, even if the deploy has changed nothing."""
     latest = find_latest(tx, stack)
     digests = sorted(map(_compute_digest, notes[:_MAX_STORED_NOTES]))
-    if latest is not None and latest.shown_notes != digests and _can_store(tx):
+    if latest and latest.shown_notes != digests and read_rules(tx, stack).stores_shown_notes:
         tx.stack_revisions.update(replace(latest, shown_notes=digests))
-
-
-def _can_store(tx: Transaction) -> bool:
-    return tx.schema >= FIELDS[StackRevision]["shown_notes"]
 
 
 def _compute_digest(note: PlanNote) -> str:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.core.hotfix import list_written_services
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
-from skep.api.behavior_changes.v0_5 import COMPLETED_JOBS
 from skep.api.labels.table.services import Condition
 
 
@@ -26,7 +26,7 @@ def map_job_results(tx: Transaction, revision: StackRevision) -> dict[str, bool]
 
 def describe_completed_jobs(tx: Transaction, revision: StackRevision) -> list[str]:
     """Return a rollback's note on completed jobs, since a migration may break the earlier code."""
-    if not revision.defaults.includes(COMPLETED_JOBS) or not revision.baseline.services:
+    if not read_revision_rules(tx, revision).names_completed_jobs or not revision.baseline.services:
         return []
     names = ", ".join(name for name, is_done in map_job_results(tx, revision).items() if is_done)
     note = f"the work of {names} is not undone: check that the earlier release still works"

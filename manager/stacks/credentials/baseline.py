@@ -6,24 +6,14 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.kept_variables import (
-    CredentialHistory,
-)
+from manager.orchestrator.core.kept_variables import CredentialHistory
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.objects.stack import (
-    SavedContent,
-    SavedService,
-    StackRevision,
-    StackSnapshot,
-)
-from manager.state.queries.secret_versions import (
-    find_newest_versions,
-    get_original_name,
-)
-from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
+from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
+from manager.state.queries.secret_versions import find_newest_versions, get_original_name
 from skep.api.types.contents import Cause
 
 
@@ -81,7 +71,7 @@ def with_deployed_variables(
     tx: Transaction, revision: StackRevision, deployed: StackSnapshot
 ) -> StackRevision:
     """Return the revision, updated so that a rollback keeps the credentials of `deployed`."""
-    if not revision.defaults.includes(KEPT_VARIABLES):
+    if not read_revision_rules(tx, revision).keeps_variables:
         return revision
     baseline = revision.baseline.services
     present = {name: saved.spec for name, saved in deployed.services.items()}

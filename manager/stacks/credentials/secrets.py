@@ -31,13 +31,7 @@ from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.objects.stack import (
-    SavedContent,
-    SavedService,
-    StackRevision,
-    StackSnapshot,
-)
-from manager.state.queries.compatibility import is_change_disabled, suggest_defaults_flag
+from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.secret_versions import (
     find_newest_versions,
@@ -48,8 +42,6 @@ from manager.state.queries.secret_versions import (
     list_versions,
 )
 from manager.state.queries.stacks import list_services
-from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
-from skep.api.behavior_changes.v0_5 import ENV_SECRET_SETTINGS, STALE_VARIABLES
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
@@ -187,10 +179,10 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
         remedy = "add --keep-secrets to keep the present value"
         if changeset.restores_secrets:
             remedy = "replace --restore-secrets with --keep-secrets to keep the present value"
-        elif not (
-            changeset.defaults.includes(KEPT_SECRETS) or find_in_progress(tx, changeset.stack)
-        ):
-            remedy += f"; a deploy with {suggest_defaults_flag(tx)} makes that the stack's default"
+        elif not (changeset.rules.keeps_secrets or find_in_progress(tx, changeset.stack)):
+            remedy += (
+                f"; a deploy with {changeset.rules.defaults_flag} makes that the stack's default"
+            )
         elif _has_rotation_failed(changeset, current, new.spec.Data):
             message = (
                 f"its rotation has failed: it returns to the value of version {earlier_version}"
@@ -283,10 +275,7 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretS
             names = [name for name in names if name in changed]
     if names:
         reject_revoked_data(tx, changeset.stack, data)  # no flag brings such a value back
-    keeps_old_rule = is_change_disabled(tx, STALE_VARIABLES) and not changeset.defaults.includes(
-        STALE_VARIABLES
-    )
-    if names and not form and keeps_old_rule:
+    if names and not form and not changeset.rules.refuses_stale_variables:
         certain = list_reverted_credentials(older, current, data)
         if guessed := [name for name in names if name not in certain]:
             changeset.warnings.append(
@@ -306,7 +295,7 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretS
 def _changes_only_settings(changeset: Changeset, current: Secret, data: bytes) -> bool:
     """Return whether an env file may go back like code, since it keeps all its credentials."""
     return (
-        changeset.defaults.includes(ENV_SECRET_SETTINGS)
+        changeset.rules.restores_settings_in_secrets
         and changeset.restores_secrets is None
         and _is_env_file(changeset.tx, current)
         and differs_only_in_settings(current.spec.Data, data)
@@ -329,7 +318,7 @@ def _is_env_file(tx: Transaction, current: Secret) -> bool:
 
 def _should_keep_secrets(changeset: Changeset, *, is_sealed: bool = False) -> bool:
     if changeset.restores_secrets is None:
-        return is_sealed or changeset.defaults.includes(KEPT_SECRETS)
+        return is_sealed or changeset.rules.keeps_secrets
     return not changeset.restores_secrets
 
 

@@ -20,9 +20,9 @@ from manager.stacks.core.hotfix import find_in_progress, list_written_services
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.started_jobs import map_job_results
 from manager.stacks.credentials.baseline import with_deployed_secrets, with_deployed_variables
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
-from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployState
@@ -34,7 +34,7 @@ def record_choice(tx: Transaction, stack: str, restores_secrets: bool | None) ->
     if revision is None or restores_secrets is None:
         return []
     keeps, has_begun = not restores_secrets, revision.state is DeployState.ROLLING_BACK
-    if revision.defaults.includes(KEPT_VARIABLES):
+    if read_revision_rules(tx, revision).keeps_variables:
         if not keeps and (revision.keeps_credentials or revision.watch):
             return [
                 "this rollback keeps the new credentials: repeat the command once it has finished"
@@ -54,7 +54,7 @@ def iter_abort_hazards(tx: Transaction, revision: StackRevision) -> Iterator[Haz
     """Yield a blocking hazard if a rollback cannot know which password a database has."""
     if (
         revision.changed_databases
-        and revision.defaults.includes(KEPT_VARIABLES)
+        and read_revision_rules(tx, revision).keeps_variables
         and revision.keeps_credentials is None
         and list_written_services(revision)
         and not _has_proven_password(tx, revision)
@@ -71,7 +71,7 @@ def iter_abort_hazards(tx: Transaction, revision: StackRevision) -> Iterator[Haz
 
 def choose_credentials(tx: Transaction, revision: StackRevision) -> tuple[StackRevision, list[str]]:
     """Return a failed revision with the credentials that its rollback writes, and notes on them."""
-    if not revision.defaults.includes(KEPT_VARIABLES):
+    if not read_revision_rules(tx, revision).keeps_variables:
         return revision, []
     keeps, databases = revision.keeps_credentials, ", ".join(revision.changed_databases)
     if not list_written_services(revision):  # its secrets do not exist yet

@@ -15,12 +15,11 @@ from manager.orchestrator.core.kept_variables import (
 )
 from manager.secrets.core.variables import join_variable_names, parse_or_empty
 from manager.services.core.spec_diff import is_same_release
+from manager.stacks.rules import read_rules
 from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
-from manager.state.queries.stacks import get_defaults, list_revisions
-from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
-from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
+from manager.state.queries.stacks import list_revisions
 from skep.api.credential_values import list_credentials
 from skep.api.labels.secret_variables import parse_variables
 from skep.api.types.hazards import Hazard, HazardKind
@@ -50,7 +49,7 @@ def keep_variables(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapsh
 def find_same_code(tx: Transaction, stack: str, current: StackSnapshot) -> StackRevision | None:
     """Return the last deployed revision, if the stack differs from it only in credentials."""
     deployed = [r for r in list_revisions(tx, stack) if r.state is DeployState.DEPLOYED]
-    if not deployed or not get_defaults(tx, stack).includes(KEPT_VARIABLES):
+    if not deployed or not read_rules(tx, stack).keeps_variables:
         return None
     saved, present = (
         deployed[-1].snapshot.services,
@@ -70,9 +69,9 @@ def _review(
     restores: bool | None,
 ) -> list[ServiceSpec]:
     """Return the specs to write, and add their hazards. If `restores` is None, the user chooses."""
-    if not changeset.defaults.includes(KEPT_SECRETS):
+    if not changeset.rules.keeps_secrets:
         return specs
-    may_keep = changeset.defaults.includes(KEPT_VARIABLES)
+    may_keep = changeset.rules.keeps_variables
     if may_keep and restores is False:
         specs = [_keep(changeset, history, spec) for spec in specs]
     replaced = [(s.Name, name) for s in specs for name in history.find_replacements(s)]

@@ -1,13 +1,12 @@
-"""Divide the writes of a deploy among its steps, and perform them when each step begins.
+"""Divide the writes of a deploy among its steps.
 
 The whole stack is first written tentatively, to validate it and to find the changes. If the
-deploy has several steps, these writes are undone, and the revision stores each step's part of the
-request. The new value of a secret is kept there until the step creates a secret version from it.
+deploy has several steps, these writes are undone, and each step stores its part of the request.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -17,36 +16,20 @@ from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.core.dependency_graph import DependencyGraph, build_graph
-from manager.stacks.core.hotfix import list_related_version_ids
 from manager.stacks.core.members import take_snapshot
-from manager.stacks.credentials.baseline import with_deployed_secrets
-from manager.stacks.steps.backups import plan_backups
 from manager.stacks.steps.cleaning import order_cleaning_steps
-from manager.stacks.steps.data import drop_unfilled_claim
-from manager.stacks.steps.images import plan_pulls
+from manager.stacks.steps.table import STEP_KINDS
 from manager.stacks.write.apply import write_objects
 from manager.stacks.write.changeset import Changeset
+from manager.stacks.write.data_copies import drop_unfilled_claim
 from manager.stacks.write.secrets_and_configs import get_kind
-from manager.state.core.additions import FIELDS
-from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
-from manager.state.queries.compatibility import is_change_disabled
-from manager.state.queries.releases import record_release
-from manager.state.queries.secret_versions import T, get_current_since_ns, get_original_name
+from manager.state.objects.stack import DeployStep, StackSnapshot, WatchedService
+from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import list_services
-from manager.trust.core.checks import get_image, record_check
-from skep.api.behavior_changes.v0_4 import IMAGE_PHASE, JOB_PHASES
-from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.labels.table.services import Condition
-from skep.api.types.assignments import Confinement
-from skep.api.types.stacks import (
-    DeployPhase,
-    PlannedPhase,
-    StackDeployRequest,
-    StackSpec,
-)
+from skep.api.types.stacks import DeployPhase, PlannedPhase, StackDeployRequest, StackSpec
 from skep.api.types.tasks import RestartCondition
 
 _ObjectKey = tuple[str, str]
@@ -64,14 +47,13 @@ def divide_into_steps(
     if changeset.errors:
         return []
     services = {service.spec.Name: service for service in list_services(tx, changeset.stack)}
-    names = [c.Name for c in changeset.changes if c.Kind == "service" and c.Action != "remove"]
-    changed = {name: services[name] for name in names}
+    changed = {service.spec.Name: service for service in changeset.list_changed_services()}
     graph = build_graph(changeset.stack, [service.spec for service in services.values()])
-    has_phases = changeset.defaults.includes(IMAGE_PHASE) or changeset.cleaning
-    if not has_phases and is_change_disabled(tx, JOB_PHASES):
+    has_phases = changeset.rules.pulls_images_first or changeset.cleaning
+    if not has_phases and not changeset.rules.runs_gates_first:
         # A job may need a change that it does not declare, so only the tasks wait for it.
         graph = replace(graph, gates=frozenset())
-    if tx.schema < FIELDS[StackRevision]["next_steps"]:
+    if not changeset.rules.stores_steps:
         return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     # Also wait for gate jobs that an earlier deploy or another command has left running.
     running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
@@ -82,83 +64,23 @@ def divide_into_steps(
         # Write everything at once: no earlier release is at risk, and scripts expect the services
         # to exist as soon as the deploy returns.
         return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
-    pulls = _plan_image_step(changeset, changed.values(), baseline)
-    backups = _plan_backup_step(changeset, baseline)
+    preparations = [step for kind in STEP_KINDS for step in kind.plan(changeset, baseline)]
     early = _list_early_services(graph, changed, baseline)
     early |= {name for name, new in changeset.successors.items() if early.intersection(new)}
     steps = _move_to_successors(steps, changeset.successors)
-    displayed_steps = [*pulls, *backups, *_move_to_first_step(steps, early & changed.keys())]
+    displayed_steps = [*preparations, *_move_to_first_step(steps, early & changed.keys())]
     phases = _to_planned_phases(
         tx, displayed_steps, changed | {job.spec.Name: job for job in running}
     )
-    if pulls or backups or len(steps) > 1:
-        steps = _add_writes(changeset, request, [*backups, *steps], changed, early)
+    if preparations or len(steps) > 1:
+        steps = _add_writes(changeset, request, [*preparations, *steps], changed, early)
         steps = _without_waits_for_loaders(steps, baseline)
         changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
         _undo_changes(changeset, request, services.keys() - changed.keys())
         for job in running:
             changeset.watch(job.id)
-        changeset.steps = [*pulls, *(_with_spec_versions(tx, step) for step in steps)]
+        changeset.steps = [_with_spec_versions(tx, s) if s.writes else s for s in steps]
     return phases
-
-
-def write_step(
-    tx: Transaction, revision: StackRevision, admit: Callable[[], None] = lambda: None
-) -> tuple[StackRevision, list[str]]:
-    """Apply the current step's writes atomically; return the revision and any errors."""
-    step = revision.step
-    if step is None or step.writes is None:
-        return revision, []
-    changeset = Changeset(tx, revision.stack, revision.author, pruned_ids=[*revision.pruned_ids])
-    changeset.target = revision.snapshot
-    before = take_snapshot(tx, revision.stack, uses_stable_specs=True)
-    with changeset.attempt("phase", step.phase):
-        write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))
-        _copy_admission_results(tx, revision, step, changeset.watched)
-        if changeset.errors:
-            tx.undo()
-        admit()
-    revision = replace(revision, step=replace(step, writes=None, pending=[], image_checks={}))
-    if changeset.errors:
-        return revision, changeset.errors
-    record_release(tx, revision.number, changeset.watched)
-    revision = _with_changes(revision, changeset, before)
-    keeps_secrets = step.writes.RestoreSecrets is False
-    return with_deployed_secrets(tx, revision) if keeps_secrets else revision, []
-
-
-def simulate_steps(tx: Transaction, revision: StackRevision) -> list[str]:
-    """Dry-run a new revision's steps in order; return the errors of the first step that fails."""
-    if not revision.has_pending_writes:
-        return []
-    while revision.next_steps:
-        revision, errors = write_step(tx, revision.advance_to_next_step())
-        if errors:
-            return [
-                f"{error} (this change is applied before the later phases: use two deploys)"
-                for error in errors
-            ]
-    tx.stack_revisions.update(revision)
-    return []
-
-
-def _plan_image_step(
-    changeset: Changeset, services: Iterable[Service], baseline: StackSnapshot
-) -> list[DeployStep]:
-    if not changeset.defaults.includes(IMAGE_PHASE):
-        return []
-    old_images = {name: get_image(saved.spec) for name, saved in baseline.services.items()}
-    new = [s for s in services if get_image(s.spec) != old_images.get(s.spec.Name)]
-    pulls = plan_pulls(changeset.tx, new)
-    step = DeployStep(DeployPhase.IMAGES, [pull.service for pull in pulls], pulls=pulls)
-    return [step] if pulls else []
-
-
-def _plan_backup_step(changeset: Changeset, baseline: StackSnapshot) -> list[DeployStep]:
-    if not baseline.services or not changeset.changes:
-        return []
-    backups = plan_backups(changeset.tx, changeset.stack, changeset.list_pruned_services())
-    return [DeployStep(DeployPhase.BACKUPS, [], backups=backups)] if backups else []
 
 
 def _plan_data_step(changeset: Changeset) -> list[DeployStep]:
@@ -238,11 +160,14 @@ def _add_writes(
     unwritten = {(c.Kind, c.Name) for c in changeset.changes if c.Action != "remove"}
     # A rollback can keep only the secrets that exist, so the first step writes them all.
     may_keep = changeset.changed_databases or (
-        request.RestoreSecrets is False and changeset.defaults.includes(KEPT_VARIABLES)
+        request.RestoreSecrets is False and changeset.rules.keeps_variables
     )
     secrets = {key for key in unwritten if key[0] == "secret" and may_keep}
     result = []
     for step in steps:
+        if step.pulls:
+            result.append(step)
+            continue
         ahead = _list_loaders(step) if step.copies or step.cleaning else early
         services = [changed[name] for name in changed.keys() & {*step.services, *ahead}]
         keys = (
@@ -346,64 +271,3 @@ def _to_planned_phases(
         for step in steps
         if step.services or step.backups or step.copies
     ]
-
-
-def _without_rotated(
-    changeset: Changeset, request: StackDeployRequest, since_ns: int
-) -> StackDeployRequest:
-    """Return the request without the secrets and configs rotated since the deploy started."""
-
-    def is_rotated(rows: Rows[T], name: str) -> bool:
-        current = rows.find(name=name)
-        return (
-            current is not None
-            and changeset.owns(current.spec.Labels)
-            and get_current_since_ns(current) > since_ns
-        )
-
-    tx, spec = changeset.tx, request.Spec
-    secrets = [secret for secret in spec.Secrets if not is_rotated(tx.secrets, secret.Name)]
-    configs = [config for config in spec.Configs if not is_rotated(tx.configs, config.Name)]
-    return replace(request, Spec=replace(spec, Secrets=secrets, Configs=configs))
-
-
-def _copy_admission_results(
-    tx: Transaction, revision: StackRevision, step: DeployStep, written: Iterable[WatchedService]
-) -> None:
-    """Copy the original request's image checks and confinement to the written services."""
-    for watched in written:
-        if check := step.image_checks.get(watched.name):
-            record_check(tx, watched.id, check)
-        if revision.confinement is Confinement.STACK:
-            service = tx.services.require(watched.id)
-            tx.services.update(replace(service, confinement=revision.confinement))
-
-
-def _with_changes(
-    revision: StackRevision, changeset: Changeset, before: StackSnapshot
-) -> StackRevision:
-    """Return a revision that waits for a step's changes, and can undo them."""
-    tx, baseline = changeset.tx, revision.baseline
-    after = take_snapshot(tx, revision.stack, without_ids=revision.pruned_ids)
-    names = {watched.name for watched in changeset.watched}
-    replaced_ids = {c.id for c in before.contents} - {c.id for c in after.contents}
-    replaced_ids.difference_update(revision.pruned_ids)
-    # Map these ids to the baseline's versions, which are older if this deploy replaced another.
-    replaced_ids = list_related_version_ids(tx, baseline.contents, replaced_ids)
-    own_names = names.difference(revision.inherited_names)
-    old_services = {name: before.services[name] for name in own_names & before.services.keys()}
-    new_services = {name: after.services[name] for name in names & after.services.keys()}
-    return replace(
-        revision,
-        snapshot=replace(after, services=revision.snapshot.services | new_services),
-        baseline=replace(
-            baseline,
-            services=baseline.services | old_services,
-            contents=[
-                replace(version, replaced_ns=tx.now_ns) if version.id in replaced_ids else version
-                for version in baseline.contents
-            ],
-        ),
-        watched=[*revision.watched, *changeset.watched],
-        created_ids=[*revision.created_ids, *changeset.created_ids],
-    )

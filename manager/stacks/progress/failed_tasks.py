@@ -14,7 +14,7 @@ from manager.stacks.core.masking import is_maskable, list_secret_texts, summariz
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.progress.task_errors import get_error, list_failures
 from manager.stacks.progress.watch import TrafficProblems
-from manager.state.core.additions import FIELDS
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
@@ -56,7 +56,7 @@ def select_failed_tasks(
     view: View, revision: StackRevision, services: Sequence[ServiceProgress]
 ) -> list[Task]:
     """Return the tasks whose output may explain a failure, starting with the failed services."""
-    if view.schema < FIELDS[StackRevision]["failed_tasks"]:
+    if not read_revision_rules(view, revision).stores_failed_tasks:
         return []
     unready = [service for service in services if service.state is not ServiceState.READY]
     has_failing_service = any(service.state in _FAILING_SERVICE_STATES for service in unready)

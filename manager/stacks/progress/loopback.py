@@ -9,14 +9,13 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.orchestrator.core.readiness import is_exempt
 from manager.stacks.progress.readiness import iter_port_faults
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS, UNREACHABLE_NEW_SERVICES
 from skep.api.databases import is_database_server
 from skep.api.first_starts import FIRST_START_LABEL
 from skep.api.labels.table.services import READINESS
@@ -38,12 +37,11 @@ def find_loopback_fault(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> LoopbackFault | None:
     """Return the fault of a deploy's own task that has a port on loopback, and no open port."""
-    is_strict = revision.defaults.includes(READINESS_REQUESTS) or READINESS.is_set(
-        service.spec.Labels
-    )
+    rules, is_asked = read_revision_rules(view, revision), READINESS.is_set(service.spec.Labels)
+    is_strict = rules.requires_answers or is_asked
     # An existing service may work behind a proxy, and publish only a debugger's port.
     is_existing = not is_strict and service.spec.Name in revision.baseline.services
-    if is_existing or is_exempt(view, service.spec, UNREACHABLE_NEW_SERVICES):
+    if is_existing or not (is_asked or rules.fails_unreachable_services):
         return None
     for task, port, fault in iter_port_faults(view, service, _listens_only_on_loopback):
         report = task.status.Readiness

@@ -17,61 +17,36 @@ from manager.stacks.core.members import with_network_names
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.progress.crash_loops import find_new_crash_loop, is_any_unavailable
 from manager.stacks.progress.loopback import find_loopback_fault
-from manager.stacks.progress.primaries import require_primaries
 from manager.stacks.progress.readiness import list_new_crashes
 from manager.stacks.progress.restores import AwaitedDump, find_awaited_dump, list_awaited_dumps
 from manager.stacks.progress.task_errors import describe_errors, list_failures
 from manager.stacks.progress.task_progress import assess_tasks, has_stopping_tasks
-from manager.stacks.steps.backups import iter_backup_progress
-from manager.stacks.steps.cleaning import require_cleaning_runs
-from manager.stacks.steps.data import with_copies
-from manager.stacks.steps.services import iter_pending_services
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.queries.rollouts import active_rollout, is_halted
-from manager.state.queries.stacks import has_stack_default
-from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS
 
 
-def assess_deploy(
+def assess_services(
     view: View | Transaction, revision: StackRevision, now_ns: int
 ) -> list[ServiceProgress]:
-    """Return the progress of each service that a deploy, or its rollback, waits for."""
+    """Return the progress of each service that a deploy, or its rollback, has written."""
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
-        services += _iter_stopping_services(view, revision, now_ns)
-        return require_primaries(view, revision, services)
+        return [*services, *_iter_stopping_services(view, revision, now_ns)]
     services = [_check_loopback(view, revision, s, now_ns) for s in services]
     if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
         services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
     services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
     if revision.judges_release and any(active_rollout(view, s.id) for s in services):
         services = [_judge_beside_rollout(view, revision, s, now_ns) for s in services]
-    services += iter_pending_services(view, revision, now_ns)
-    services = _with_backups(view, revision, services) if revision.backups else services
-    if (step := revision.step) is not None:
-        services = with_copies(view, revision.stack, services) if step.copies else services
-        services = require_cleaning_runs(view, step, services) if step.cleaning else services
-    return require_primaries(view, revision, services)
-
-
-def _with_backups(
-    view: View | Transaction, revision: StackRevision, services: list[ServiceProgress]
-) -> list[ServiceProgress]:
-    """Show each unfinished backup as the state of its service, which the deploy need not change."""
-    by_name = {service.name: service for service in services}
-    for name, state, message in iter_backup_progress(view, revision):
-        shown, service = by_name.get(name), view.services.find(name=name)
-        if shown is None or shown.state not in (ServiceState.SUPERSEDED, ServiceState.FAILED):
-            service_id = "" if service is None else service.id
-            by_name[name] = ServiceProgress(service_id, name, state, sanitize_line(message))
-    return [*by_name.values()]
+    return services
 
 
 def _await_restore(
@@ -123,7 +98,7 @@ def _assess_service(
         progress = replace(progress, progress_ns=rollout.since_ns)
     if rollout is not None and not rollout.is_finished:
         message = describe_with_wait(view, service, rollout)
-        if not has_stack_default(view, service.spec, STACK_REVISION_NUMBERS):
+        if not read_revision_rules(view, revision).numbers_rollouts_by_stack:
             # Label this as the service's revision, since the output also shows the stack's.
             revision_text = f"on revision {rollout.canary}"
             message = message.replace(revision_text, f"{revision_text} of the service", 1)

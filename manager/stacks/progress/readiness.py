@@ -9,24 +9,22 @@ from manager.dispatcher.core.port_moves import find_former_ports
 from manager.orchestrator.core.crash_loops import summarize_error
 from manager.orchestrator.core.dirty import is_dirty
 from manager.orchestrator.core.draft import get_slot_key
-from manager.state.core.additions import FIELDS
+from manager.stacks.rules import read_revision_rules, read_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
-from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import select_tasks
-from skep.api.behavior_changes.v0_5 import CRASHES_DURING_DEPLOYS
 from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
 from skep.api.readiness import describe_fault, list_client_ports
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.readiness import PortReport, PortState
-from skep.api.types.stacks import DeployState
-from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.tasks import TaskState
 from skep.api.wire_version import supported_version
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -63,7 +61,7 @@ def list_new_crashes(
     """Return the deploy's own tasks that have run and crashed, unless the old tasks did so too."""
     if service.job is not None or revision.state is DeployState.ROLLING_BACK:
         return []
-    if not failures or keeps_old_behavior(view, service.spec, CRASHES_DURING_DEPLOYS):
+    if not failures or not read_revision_rules(view, revision).judges_new_crashes:
         return []
     known_errors = revision.known_failures.get(service.spec.Name, ())
     return [
@@ -135,7 +133,7 @@ def describe_unproven(view: View, service: Service) -> str:
             continue
         if supported_version(node.description) < _REPORTING_WIRE_VERSION:
             return f"{get_node_name(view, node.id)} is too old to check its ports"
-        if view.schema < FIELDS[TaskStatus]["Readiness"]:
+        if not read_rules(view, service.spec.Labels[NAMESPACE_LABEL]).stores_readiness:
             return "its ports are not checked until all managers are upgraded"
         return "its node has not seen it answer"
     return ""

@@ -30,19 +30,17 @@ from manager.rollouts.core.outages import (
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.hotfix import list_written_services
 from manager.stacks.core.members import take_snapshot, with_network_names
-from manager.state.core.additions import FIELDS
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import FULL_SHARE, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
-from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.stacks import list_services
-from skep.api.behavior_changes.v0_4 import WHOLE_RELEASES
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.overview import FindingLevel
-from skep.api.types.stacks import ROLLBACK_SUMMARY, WatchState
+from skep.api.types.stacks import WatchState
 from skep.api.types.tasks import TaskSpec
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -71,12 +69,13 @@ def with_release_checks(
 
     A rollback gets neither: undoing it would bring back the release that a user has rejected.
     """
+    rules = read_revision_rules(tx, revision)
     specs = (saved.spec for saved in revision.snapshot.services.values())
     watch_ns = max((AUTO_ROLLBACK.read(spec.Labels) for spec in specs), default=0)
     if (
-        tx.schema < FIELDS[StackRevision]["watch"]
-        or revision.summary.startswith(ROLLBACK_SUMMARY)
-        or (not watch_ns and is_change_disabled(tx, WHOLE_RELEASES))
+        not rules.stores_watch
+        or revision.restored_number
+        or (not watch_ns and not rules.judges_whole_release)
     ):
         return revision
     known = {
@@ -87,8 +86,7 @@ def with_release_checks(
     if replaced is not None:  # its tasks are not those of the baseline
         written = list_written_services(replaced)
         known |= {name: replaced.known_failures.get(name, []) for name in written}
-        is_rollback = replaced.summary.startswith(ROLLBACK_SUMMARY)
-        watch_ns = 0 if is_rollback else watch_ns
+        watch_ns = 0 if replaced.restored_number else watch_ns
     known = {name: errors for name, errors in known.items() if errors}
     return replace(revision, judges_release=True, known_failures=known, watch_ns=watch_ns)
 

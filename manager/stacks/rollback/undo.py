@@ -15,11 +15,11 @@ from manager.stacks.credentials.baseline import with_deployed_secrets
 from manager.stacks.credentials.secrets import keep_credentials
 from manager.stacks.machine import fail
 from manager.stacks.progress.watch import WatchVerdict, end_watch
+from manager.stacks.rules import read_revision_rules
 from manager.stacks.transitions import store_revision, undo_deploy, with_rollback
 from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import SavedService, StackRevision
-from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.labels.guards import copy_guard
 from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.http import HTTP_TARGET_PORT
@@ -57,7 +57,7 @@ def _roll_back(tx: Transaction, revision: StackRevision, reason: str) -> str:
     """
     elapsed_s = (tx.now_ns - revision.progress_ns) // SECOND_NS
     elapsed = f"{elapsed_s} s" if elapsed_s < 120 else f"{elapsed_s // 60} min"
-    if revision.defaults.includes(KEPT_VARIABLES):
+    if read_revision_rules(tx, revision).keeps_variables:
         reason = "; ".join(filter(None, (reason, describe_kept_credentials(tx, revision))))
     reason = "; ".join([reason, *describe_completed_jobs(tx, revision)])
     failed = fail(revision, f"{elapsed} after its deploy: {reason}", tx.now_ns)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from hashlib import sha256
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -23,19 +24,29 @@ from manager.services.core.backup_settings import (
     list_backup_settings,
     select_settings,
 )
+from manager.stacks.core.service_progress import ServiceProgress, overlay_progress
+from manager.stacks.steps.kind import StepKind
+from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
-from manager.state.objects.stack import DeployBackup, StackRevision
+from manager.state.objects.stack import DeployBackup, DeployStep, StackRevision, StackSnapshot
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import list_volume_claims
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.backups import BACKUP_ON_DEPLOY
-from skep.api.types.stacks import NAMESPACE_LABEL, FailedTask, ServiceState
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployPhase, FailedTask, ServiceState
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
 
-def plan_backups(tx: Transaction, stack: str, removed_names: list[str]) -> list[DeployBackup]:
+def _plan_step(changeset: Changeset, baseline: StackSnapshot) -> list[DeployStep]:
+    if not baseline.services or not changeset.changes:
+        return []
+    backups = _plan_backups(changeset.tx, changeset.stack, changeset.list_pruned_services())
+    return [DeployStep(DeployPhase.BACKUPS, [], backups=backups)] if backups else []
+
+
+def _plan_backups(tx: Transaction, stack: str, removed_names: list[str]) -> list[DeployBackup]:
     """Return the backups before a deploy, whose services are written tentatively."""
     removed = dict.fromkeys(removed_names)
     own = {
@@ -52,19 +63,20 @@ def plan_backups(tx: Transaction, stack: str, removed_names: list[str]) -> list[
     ]
 
 
-def has_unstarted_backups(state: State, revision: StackRevision) -> bool:
+def _has_unstarted_backups(state: State, stack: str) -> bool:
     """Return whether a backup of the current step has yet to start, and its volumes are free."""
-    return any(_iter_startable(state, revision))
+    revision = find_latest(state, stack)
+    return revision is not None and any(_iter_startable(state, revision))
 
 
-def start_backups(tx: Transaction, stack: str) -> None:
+def _start_backups(tx: Transaction, stack: str) -> None:
     """Start the backups of a deploy's current step, by the labels that the deploy will store."""
     revision = find_latest(tx, stack)
     for operation in _iter_startable(tx, revision) if revision else ():
         start_operation(tx, replace(operation, is_for_deploy=True))
 
 
-def cancel_backups(tx: Transaction, revision: StackRevision) -> None:
+def _cancel_backups(tx: Transaction, revision: StackRevision) -> None:
     """Cancel the backups of a deploy that gives up. Their commands may hold a database's locks."""
     for backup in revision.backups:
         operation = _find_operation(tx, revision, backup)
@@ -105,7 +117,18 @@ def _iter_startable(state: State, revision: StackRevision) -> Iterator[VolumeOpe
             yield operation
 
 
-def iter_backup_progress(
+def _assess(
+    state: State, revision: StackRevision, services: list[ServiceProgress], _now_ns: int
+) -> list[ServiceProgress]:
+    """Show each unfinished backup as the state of its service, which the deploy need not change."""
+    work = []
+    for name, service_state, message in _iter_progress(state, revision):
+        service = state.services.find(name=name)
+        work.append(ServiceProgress(service.id if service else "", name, service_state, message))
+    return overlay_progress(services, work)
+
+
+def _iter_progress(
     state: State, revision: StackRevision
 ) -> Iterator[tuple[str, ServiceState, str]]:
     """Yield (service, state, message) for each backup of the current step that is not done."""
@@ -123,7 +146,7 @@ def iter_backup_progress(
             yield backup.service, ServiceState.FAILED, message
 
 
-def list_failed_commands(state: State, revision: StackRevision) -> list[FailedTask]:
+def _list_failed_commands(state: State, revision: StackRevision) -> list[FailedTask]:
     """Return the output of each dump command or hook that has failed a deploy's backup."""
     ids = (_get_operation_id(revision, backup) for backup in revision.backups)
     return [
@@ -166,3 +189,13 @@ def _find_operation(
 def _get_operation_id(revision: StackRevision, backup: DeployBackup) -> str:
     key = f"{revision.id}/{revision.meta.created_ns}/{backup.volume}"
     return sha256(key.encode()).hexdigest()[:25]
+
+
+STEP: Final = StepKind(
+    plan=_plan_step,
+    assess=_assess,
+    cancel=_cancel_backups,
+    has_work=_has_unstarted_backups,
+    do_work=_start_backups,
+    list_failures=_list_failed_commands,
+)

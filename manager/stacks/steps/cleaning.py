@@ -8,6 +8,7 @@ No change of its spec runs such a job, so it does nothing in a stack without a c
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -15,6 +16,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.dependencies import is_skipped, meets_condition
 from manager.stacks.core.dependency_graph import DependencyGraph, order_steps
 from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.steps.kind import StepKind
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun
 from manager.state.objects.stack import DeployCleaning, DeployStep, StackRevision, WatchedService
@@ -35,7 +37,7 @@ def order_cleaning_steps(
     return [*(replace(step, cleaning=cleaning) for step in steps), *rest]
 
 
-def start_cleaning_jobs(tx: Transaction, revision: StackRevision) -> StackRevision:
+def _start_jobs(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Start a run of the current step's cleaning jobs, and return a revision that waits for it."""
     for name in revision.step.cleaning_jobs if revision.step else ():
         if (job := tx.services.find(name=name)) is None or job.job is None:
@@ -51,12 +53,14 @@ def start_cleaning_jobs(tx: Transaction, revision: StackRevision) -> StackRevisi
     return revision
 
 
-def require_cleaning_runs(
-    state: State, step: DeployStep, services: list[ServiceProgress]
+def _require_runs(
+    state: State, revision: StackRevision, services: list[ServiceProgress], _now_ns: int
 ) -> list[ServiceProgress]:
     """Fail a cleaning job that has nothing left to do, but no complete run."""
+    if revision.step is None or revision.step.cleaning is None:
+        return services
     by_name = {service.name: service for service in services}
-    for name in step.cleaning_jobs:
+    for name in revision.step.cleaning_jobs:
         job = state.services.find(name=name)
         progress = by_name.get(name, ServiceProgress("", name, ServiceState.READY))
         has_run = job and not is_skipped(job) and meets_condition(state, job, Condition.COMPLETE)
@@ -66,10 +70,13 @@ def require_cleaning_runs(
     return [*by_name.values()]
 
 
-def record_cleaning(tx: Transaction, before: StackRevision, revision: StackRevision) -> None:
+def _record_cleaning(tx: Transaction, before: StackRevision, revision: StackRevision) -> None:
     """Mark the copies as cleaned, if a deploy has advanced past its last cleaning job."""
     cleaning = find_cleaning(before)
     for claim_id in cleaning.claim_ids if cleaning and not find_cleaning(revision) else ():
         if (claim := tx.claims.get(claim_id)) and claim.data_copy:
             copy = replace(claim.data_copy, needs_cleaning=False)
             tx.claims.update(replace(claim, data_copy=copy))
+
+
+STEP: Final = StepKind(begin=_start_jobs, assess=_require_runs, end=_record_cleaning)

@@ -3,35 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from msgspec.structs import replace
 
 from manager.data.operations.core.machine import find_conflict, start_operation
-from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.data_copies import is_mounted
 from manager.stacks.core.hotfix import find_in_progress
-from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.core.service_progress import ServiceProgress, overlay_progress
+from manager.stacks.steps.kind import StepKind
+from manager.stacks.write.data_copies import drop_unfilled_claim, list_active_copies
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, source_claim_id
 from manager.state.objects.restore import Restore
-from manager.state.objects.stack import DeployCopy
+from manager.state.objects.stack import DeployCopy, StackRevision
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_copies import list_unready_claims, map_awaited_copies
 from manager.state.queries.node_status import get_node_name
 from skep.api.types.stacks import FailedTask, ServiceState
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
-from skep.process.printable import sanitize_line
 
 
-def has_copy_work(state: State, stack: str) -> bool:
-    """Return whether `update_copies` would change anything."""
+def _has_work(state: State, stack: str) -> bool:
+    """Return whether `_update_copies` would change anything."""
     return any(
         (_list_abandoned(state, stack), _list_startable(state, stack), _list_unused(state, stack))
     )
 
 
-def update_copies(tx: Transaction, stack: str) -> None:
+def _update_copies(tx: Transaction, stack: str) -> None:
     """Cancel the copies of an ended deploy, drop their claims, and start the current step's."""
     for operation in _list_abandoned(tx, stack):
         tx.volume_operations.update(replace(operation, is_cancelled=True))
@@ -41,38 +42,23 @@ def update_copies(tx: Transaction, stack: str) -> None:
         start_operation(tx, operation)
 
 
-def drop_unfilled_claim(tx: Transaction, claim: Claim) -> None:
-    """Remove a claim whose copy has failed. If its volume exists after all, it guards that."""
-    if has_volume(tx, claim.node_id, claim.source):
-        tx.claims.update(replace(claim, volumes=[claim.source], reserved=[]))
-    else:
-        tx.claims.remove(claim.id)
-
-
-def list_active_copies(state: State, stack: str) -> list[VolumeOperation]:
-    """Return the data copies to a stack that have yet to fill their claims."""
-    return [
-        operation
-        for operation in state.volume_operations.by(owner=stack)
-        if operation.origin and operation.is_active
-        if operation.phase is not VolumeOperationPhase.STARTING
-    ]
-
-
-def with_copies(state: State, stack: str, services: list[ServiceProgress]) -> list[ServiceProgress]:
+def _assess(
+    state: State, revision: StackRevision, services: list[ServiceProgress], _now_ns: int
+) -> list[ServiceProgress]:
     """Show each unfinished copy of the current step as the state of one of its services."""
-    by_name = {service.name: service for service in services}
-    for name, service_state, text in _iter_progress(state, stack):
-        shown, service = by_name.get(name), state.services.find(name=name)
-        if shown is None or shown.state not in (ServiceState.SUPERSEDED, ServiceState.FAILED):
-            id_, message = service.id if service else "", sanitize_line(text)
-            by_name[name] = ServiceProgress(id_, name, service_state, message, is_copying=True)
-    return [*by_name.values()]
+    if revision.step is None or not revision.step.copies:
+        return services
+    work = []
+    for name, service_state, message in _iter_progress(state, revision.stack):
+        service = state.services.find(name=name)
+        id_ = service.id if service else ""
+        work.append(ServiceProgress(id_, name, service_state, message, is_copying=True))
+    return overlay_progress(services, work)
 
 
-def list_failed_copies(state: State, stack: str) -> list[FailedTask]:
+def _list_failed_copies(state: State, revision: StackRevision) -> list[FailedTask]:
     """Return the output of each dump or load that has failed a copy of the current step."""
-    operations = map(state.volume_operations.get, map_awaited_copies(state, stack))
+    operations = map(state.volume_operations.get, map_awaited_copies(state, revision.stack))
     return [
         FailedTask(
             Name=f"the {operation.title}",
@@ -148,3 +134,8 @@ def _build_operation(state: State, stack: str, id_: str, copy: DeployCopy) -> Vo
         restore=Restore(volumes=volumes),
         origin=copy.origin,
     )
+
+
+STEP: Final = StepKind(
+    assess=_assess, has_work=_has_work, do_work=_update_copies, list_failures=_list_failed_copies
+)

@@ -6,23 +6,30 @@ pulls a missing image and reports READY, or REJECTED on failure. Pull tasks are 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
+from manager.orchestrator.claims.core.consumers import State
 from manager.stacks.core.scheduling_dry_run import list_likely_nodes
+from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.steps.kind import StepKind
+from manager.stacks.write.changeset import Changeset
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from manager.state.objects.stack import ImagePull, StackRevision
+from manager.state.objects.stack import DeployStep, ImagePull, StackRevision, StackSnapshot
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_disk_fault, may_keep_tasks
 from manager.state.queries.stacks import find_latest
+from manager.trust.core.checks import get_image
+from skep.api.ids import new_object_id
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployPhase, ServiceState
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
+from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS, to_api_time
 
 SLOW_NODE_NS: Final = 30 * SECOND_NS
@@ -33,7 +40,18 @@ _MAX_TASKS: Final = 750
 """Maximum number of pull tasks per deploy, since they are all written in one log entry."""
 
 
-def plan_pulls(tx: Transaction, services: Sequence[Service]) -> list[ImagePull]:
+def _plan_step(changeset: Changeset, baseline: StackSnapshot) -> list[DeployStep]:
+    if not changeset.rules.pulls_images_first:
+        return []
+    old_images = {name: get_image(saved.spec) for name, saved in baseline.services.items()}
+    changed = changeset.list_changed_services()
+    new = [s for s in changed if get_image(s.spec) != old_images.get(s.spec.Name)]
+    pulls = _plan_pulls(changeset.tx, new)
+    step = DeployStep(DeployPhase.IMAGES, [pull.service for pull in pulls], pulls=pulls)
+    return [step] if pulls else []
+
+
+def _plan_pulls(tx: Transaction, services: Sequence[Service]) -> list[ImagePull]:
     """Return the pulls for `services`, whose specs must already have the new images."""
     pulls = []
     for service in services:
@@ -53,7 +71,7 @@ def plan_pulls(tx: Transaction, services: Sequence[Service]) -> list[ImagePull]:
     return pulls
 
 
-def create_pull_tasks(tx: Transaction, revision: StackRevision, new_id: Callable[[], str]) -> None:
+def _create_pull_tasks(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Create the tasks of a revision's pulls. Services with the same image share them."""
     created = set()
     status = TaskStatus(Timestamp=to_api_time(tx.now_ns), State=TaskState.ASSIGNED)
@@ -63,7 +81,7 @@ def create_pull_tasks(tx: Transaction, revision: StackRevision, new_id: Callable
             if (name, node_id) not in created and node_id in tx.nodes:
                 created.add((name, node_id))
                 task = Task(
-                    id=new_id(),
+                    id=new_object_id(),
                     spec=spec,
                     service_name=name,
                     service_labels={NAMESPACE_LABEL: revision.stack},
@@ -73,9 +91,10 @@ def create_pull_tasks(tx: Transaction, revision: StackRevision, new_id: Callable
                     pull_for=revision.id,
                 )
                 tx.tasks.create(task)
+    return revision
 
 
-def list_leftover_pull_tasks(view: View | Transaction, stack: str) -> list[Task]:
+def _list_leftover_tasks(view: View | Transaction, stack: str) -> list[Task]:
     """Return a stack's pull tasks that no deploy waits for."""
     if stack in view.volume_operations:  # its pull tasks share the index
         return []
@@ -84,13 +103,26 @@ def list_leftover_pull_tasks(view: View | Transaction, stack: str) -> list[Task]
     return [task for task in view.tasks.by(pull=stack) if not _is_awaited(view, task, pulling_id)]
 
 
-def remove_leftover_pull_tasks(tx: Transaction, stack: str) -> None:
+def _remove_leftover_tasks(tx: Transaction, stack: str) -> None:
     """Delete the pull tasks that no deploy waits for. A pull in progress continues on its node."""
-    for task in list_leftover_pull_tasks(tx, stack):
+    for task in _list_leftover_tasks(tx, stack):
         tx.tasks.remove(task.id)
 
 
-def assess_pulls(
+def _assess(
+    state: State, revision: StackRevision, services: list[ServiceProgress], now_ns: int
+) -> list[ServiceProgress]:
+    """Show each unfinished pull as the state of its service, if that only waits for its step."""
+    pulls = _assess_pulls(state, revision, now_ns) if revision.pulls else {}
+    return [
+        replace(service, state=pull[0], message=sanitize_line(pull[1]), wake_ns=pull[2])
+        if service.state is ServiceState.WAITING and (pull := pulls.get(service.name))
+        else service
+        for service in services
+    ]
+
+
+def _assess_pulls(
     view: View | Transaction, revision: StackRevision, now_ns: int
 ) -> dict[str, tuple[ServiceState, str, int]]:
     """Return the state, message and wake time of each service whose image is not pulled yet."""
@@ -138,3 +170,12 @@ def _format_node_names(view: View | Transaction, tasks: Sequence[Task]) -> str:
     names = sorted(view.nodes.require(task.node_id).display_name for task in tasks)
     more = f" and {len(names) - _MAX_LISTED_NODES} more" if len(names) > _MAX_LISTED_NODES else ""
     return ", ".join(names[:_MAX_LISTED_NODES]) + more
+
+
+STEP: Final = StepKind(
+    plan=_plan_step,
+    begin=_create_pull_tasks,
+    assess=_assess,
+    has_work=lambda state, stack: bool(_list_leftover_tasks(state, stack)),
+    do_work=_remove_leftover_tasks,
+)

@@ -24,6 +24,7 @@ from manager.stacks.credentials.secrets import (
     keep_credentials,
 )
 from manager.stacks.credentials.variables import keep_variables, review_variables
+from manager.stacks.rules import read_rules
 from manager.stacks.write.changeset import Changeset
 from manager.stacks.write.claims import check_new_services, prepare_volume_claims
 from manager.stacks.write.data_copies import plan_data_copies
@@ -48,15 +49,9 @@ from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedService, StackSnapshot
-from manager.state.queries.compatibility import get_level
 from manager.state.queries.secret_versions import get_original_name, is_older_version
 from manager.state.queries.stacks import list_services
-from manager.upgrades.core.features import (
-    HOTFIXES,
-    FeatureUnavailable,
-    check_stack_defaults,
-)
-from skep.api.behavior_changes.v0_4 import COMPOSE_SERVICES, JOB_ATTEMPTS, KEPT_FORCE_UPDATE
+from manager.upgrades.core.features import HOTFIXES
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
@@ -75,16 +70,16 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     spec = request.Spec
     enter_environment(changeset, request)
     if request.Defaults is not None:
-        check_stack_defaults(request.Defaults, changeset.tx.schema)
-    if (request.Replace or request.SkipCanary) and changeset.tx.schema < HOTFIXES.schema:
-        raise FeatureUnavailable(HOTFIXES)
+        read_rules(changeset.tx, changeset.stack, request.Defaults).require_defaults()
+    if request.Replace or request.SkipCanary:
+        changeset.rules.require(HOTFIXES)
     if running := find_replaced(changeset.tx, request):
         changeset.replaced = with_rotated_baseline(changeset.tx, running)
     if request.Defaults is not None and request.Defaults is not changeset.defaults:
         _switch_defaults(changeset, request.Defaults)
     request = replace(request, Spec=mount_image_volumes(changeset, request.Spec))
     report_hidden_files(changeset, request.Spec.Services)
-    if changeset.defaults.includes(JOB_ATTEMPTS):
+    if changeset.rules.runs_gates_once:
         request = replace(request, Spec=disable_gate_restarts(request.Spec))
     request = review_variables(changeset, request)
     if stopped := _prepare_services(changeset, request.Spec.Services, prunes=request.Prune):
@@ -127,7 +122,7 @@ def _switch_defaults(changeset: Changeset, defaults: StackDefaults) -> None:
             f"stack {changeset.stack} switches from the defaults {changeset.defaults} to "
             f"{defaults}; a rollback does not switch it back"
         )
-    changeset.defaults = defaults
+    changeset.rules = read_rules(changeset.tx, changeset.stack, defaults)
 
 
 def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
@@ -137,10 +132,10 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     """
     spec = request.Spec
     changeset.restores_secrets = request.RestoreSecrets
-    if request.Project is not None and changeset.defaults.includes(COMPOSE_SERVICES):
+    if request.Project is not None and changeset.rules.stores_project:
         check_project(request.Project)
         changeset.project = request.Project
-    elif changeset.project is not None and changeset.defaults.includes(COMPOSE_SERVICES):
+    elif changeset.project is not None and changeset.rules.stores_project:
         changeset.warnings.append(
             f"stack {changeset.stack} was deployed by a newer `skep`. This client may give its "
             "services other folders and files, and shows no hazards: upgrade it"
@@ -150,7 +145,7 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
         with changeset.attempt("network", network.Name):
             labels = changeset.with_namespace(network.Labels)
             network_spec, warning = parse_network_request(
-                replace(network, Labels=labels), get_level(changeset.tx)
+                replace(network, Labels=labels), changeset.rules.level
             )
             changeset.warn("network", network.Name, [warning])
             _put_network(changeset, network_spec)
@@ -176,7 +171,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
         spec = with_current_secrets_and_configs(changeset.tx, saved.spec)
         current = changeset.tx.services.find(name=spec.Name)
         check_image_exists(changeset.tx, current or Service(id="", owner=changeset.stack), spec)
-        if current is not None and changeset.defaults.includes(KEPT_FORCE_UPDATE):
+        if current is not None and changeset.rules.keeps_force_update:
             # Keep the current ForceUpdate: restoring it would needlessly restart tasks.
             force_update = current.spec.TaskTemplate.ForceUpdate
             spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=force_update))

@@ -7,9 +7,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from manager.rollouts.collector import RolloutCollector
+from manager.stacks.rules import StackRules, read_rules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.preview import Preview
+from manager.state.objects.service import Service
 from manager.state.objects.stack import (
     DeployCleaning,
     DeployCopy,
@@ -18,7 +20,7 @@ from manager.state.objects.stack import (
     StackSnapshot,
     WatchedService,
 )
-from manager.state.queries.stacks import find_latest, get_defaults, list_revisions
+from manager.state.queries.stacks import find_latest, list_revisions
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.api.types.environments import StackEnvironment
 from skep.api.types.hazards import Hazard, HazardKind
@@ -80,7 +82,7 @@ class Changeset:
     restores_secrets: bool | None = None
     skips_canary: bool = False
     replaced: StackRevision | None = None
-    defaults: StackDefaults = field(init=False)
+    rules: StackRules = field(init=False)
     project: StackProject | None = field(init=False)
     environment: StackEnvironment | None = field(init=False)
     preview: Preview | None = field(init=False)
@@ -97,13 +99,18 @@ class Changeset:
 
     def __post_init__(self) -> None:
         # Read this first: after any write, a new stack looks as if Docker had created it.
-        self.defaults = get_defaults(self.tx, self.stack)
+        self.rules = read_rules(self.tx, self.stack)
         latest = find_latest(self.tx, self.stack)
         self.project = None if latest is None else latest.project
         self.environment = None if latest is None else latest.environment
         self.preview = None if latest is None else latest.preview
         revisions = reversed(list_revisions(self.tx, self.stack))
         self.base_number = next((r.number for r in revisions if r.state is DeployState.DEPLOYED), 0)
+
+    @property
+    def defaults(self) -> StackDefaults:
+        """The stack's defaults."""
+        return self.rules.defaults
 
     @contextmanager
     def attempt(self, kind: str, name: str) -> Iterator[None]:
@@ -148,6 +155,11 @@ class Changeset:
         """Make the deploy wait for a service to converge on its current spec version."""
         service = self.tx.services.require(service_id)
         self.watched.append(WatchedService(service.id, service.spec.Name, service.spec_version))
+
+    def list_changed_services(self) -> list[Service]:
+        """Return the services that were created or updated, in the order of their writes."""
+        written = (c.Name for c in self.changes if c.Kind == "service" and c.Action != "remove")
+        return [*filter(None, (self.tx.services.find(name=n) for n in dict.fromkeys(written)))]
 
     def list_pruned_services(self) -> list[str]:
         """Return the names of the services that the deploy removes."""

@@ -52,9 +52,7 @@ from manager.orchestrator.claims.core.placement import (
 from manager.orchestrator.core.overlap import check_overlap, find_exclusive_source
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.write.changeset import Changeset
-from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.stacks import list_services
-from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
@@ -90,7 +88,7 @@ def prepare_volume_claims(
     tx, stack = changeset.tx, changeset.stack
     was_pinned, pins_volumes = (
         has_auto_claims(tx, stack),
-        changeset.defaults.includes(VOLUME_HOMES),
+        changeset.rules.pins_volumes,
     )
     stored = {service.spec.Name: service.spec for service in list_services(tx, stack)}
     declared = {spec.Name: _with_default_mode(spec) for spec in specs}
@@ -119,7 +117,7 @@ def prepare_volume_claims(
 
 def check_new_services(changeset: Changeset) -> None:
     """Reject new services whose rollout strategy cannot work. Call this after the writes."""
-    tx, pins_volumes = changeset.tx, changeset.defaults.includes(VOLUME_HOMES)
+    tx, pins_volumes = changeset.tx, changeset.rules.pins_volumes
     for service in filter(None, map(tx.services.get, changeset.created_ids)):
         with changeset.attempt("service", service.spec.Name):
             consumer = build_consumer(service.spec, changeset.stack, has_auto_claims=pins_volumes)
@@ -130,7 +128,7 @@ def _iter_stack_hazards(
     changeset: Changeset, change: _ServiceChanges, specs: Sequence[ServiceSpec]
 ) -> Iterator[Hazard]:
     tx, stack = changeset.tx, changeset.stack
-    if changeset.defaults.includes(VOLUME_HOMES):
+    if changeset.rules.pins_volumes:
         yield from iter_global_hazards(tx, specs, change.after)
         yield from iter_old_node_hazards(tx, stack, change.after)
         if change.enables_pinning and change.before:
@@ -148,7 +146,7 @@ def _iter_stack_hazards(
             Kind=HazardKind.DATA.value,
             Object=f"stack {stack}",
             Message="with the defaults 0.3.0, new volumes get no home; those that have one keep it",
-            Remedy=f"deploy with `{suggest_defaults_flag(tx)}`",
+            Remedy=f"deploy with `{changeset.rules.defaults_flag}`",
         )
 
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from manager.data.stack_copies.core.plan import VolumeCopy, merge_copies, plan_copy
 from manager.data.stack_copies.core.volumes import StackVolume, find_match, map_volumes
+from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.adoption import predates_claim_release
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
 from manager.orchestrator.claims.core.consumers import State
@@ -15,23 +16,23 @@ from manager.orchestrator.claims.core.mounts import to_data_mount
 from manager.orchestrator.core.data_copies import is_mounted
 from manager.orchestrator.core.overlap import receives_traffic
 from manager.stacks.core.dependency_graph import build_graph
-from manager.stacks.steps.data import drop_unfilled_claim, list_active_copies
+from manager.stacks.rules import read_rules
 from manager.stacks.write.changeset import Changeset
 from manager.state.core.names import check_stack_name
-from manager.state.objects.claim import DataCopy
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim, DataCopy
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import DeployCleaning
-from manager.state.queries.compatibility import suggest_defaults_flag
+from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_copies import list_unready_claims
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.node_status import is_up
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_ids import list_volume_claims, list_volume_copies
-from manager.upgrades.core.features import DATA_COPIES, FeatureUnavailable
+from manager.upgrades.core.features import DATA_COPIES
 from skep.api.access.rights import MissingRight, Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.labels.table.services import CLEANS_DATA
 from skep.api.labels.volume_use import get_volume_use, is_member_state
@@ -41,6 +42,7 @@ from skep.api.types.containers import Mount
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import FieldChange, StackDeployRequest
+from skep.api.types.volume_operations import VolumeOperationPhase
 from skep.process.times import SECOND_NS, to_api_time
 
 
@@ -53,8 +55,7 @@ def admit_data_source(
     """
     if not (source := request.DataFrom):
         return request
-    if state.schema < DATA_COPIES.schema:
-        raise FeatureUnavailable(DATA_COPIES)
+    read_rules(state, request.Spec.Name).require(DATA_COPIES)
     check_stack_name(source)
     if source == request.Spec.Name:
         raise InvalidArgument(f"stack {source} cannot copy its own data: name another stack")
@@ -98,8 +99,8 @@ def _plan_volumes(
     volumes: Mapping[str, StackVolume],
 ) -> None:
     tx, planned = changeset.tx, []
-    if not changeset.defaults.includes(VOLUME_HOMES):
-        raise Conflict(f"copied volumes need homes: deploy with `{suggest_defaults_flag(tx)}`")
+    if not changeset.rules.pins_volumes:
+        raise Conflict(f"copied volumes need homes: deploy with `{changeset.rules.defaults_flag}`")
     source_specs = [s.spec for s in list_services(tx, source) if get_owner(s) == source]
     sources = map_volumes(tx, source, source_specs)
     new = {name: volume for name, volume in volumes.items() if not _exists(tx, volume)}
@@ -248,3 +249,21 @@ def _check_no_readers(
             f"{', '.join(readers)} could read the copy from {min(servers)} before it is cleaned: "
             f"to get the copy, first remove the stack {stack}"
         )
+
+
+def drop_unfilled_claim(tx: Transaction, claim: Claim) -> None:
+    """Remove a claim whose copy has failed. If its volume exists after all, it guards that."""
+    if has_volume(tx, claim.node_id, claim.source):
+        tx.claims.update(replace(claim, volumes=[claim.source], reserved=[]))
+    else:
+        tx.claims.remove(claim.id)
+
+
+def list_active_copies(state: State, stack: str) -> list[VolumeOperation]:
+    """Return the data copies to a stack that have yet to fill their claims."""
+    return [
+        operation
+        for operation in state.volume_operations.by(owner=stack)
+        if operation.origin and operation.is_active
+        if operation.phase is not VolumeOperationPhase.STARTING
+    ]

@@ -17,7 +17,7 @@ from manager.state.queries.mounts import get_subpath, list_mounts
 from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import get_node_name
 from manager.trust.core.checks import get_image
-from manager.upgrades.core.features import Feature, FeatureUnavailable, get_schema
+from manager.upgrades.core.features import Feature, get_schema
 from skep.api.databases import is_database
 from skep.api.image_mounts import iter_mounted_images
 from skep.api.labels.table.services import VOLUME_FROM_IMAGE
@@ -70,8 +70,9 @@ def _find_origin(
 ) -> tuple[ServiceSpec, str]:
     """Return the named service, pinned, and the path of the files. Errors: SkepError."""
     label = VOLUME_FROM_IMAGE
-    if changeset.tx.schema < (schema := get_schema(label)):
-        raise FeatureUnavailable(Feature(name=label.topic.name, schema=schema, label=label.name))
+    changeset.rules.require(
+        Feature(name=label.topic.name, schema=get_schema(label), label=label.name)
+    )
     owner = next((spec for spec in stack.Services if spec.Name == f"{stack.Name}_{name}"), None)
     if owner is None:
         raise label.error(f"this deploy has no service {name}")

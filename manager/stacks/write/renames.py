@@ -30,7 +30,6 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.previews import find_environment
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image
-from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, RENAMED_SERVERS
 from skep.api.types.claims import describe_data
 from skep.api.types.hazards import Hazard
 from skep.api.types.plan_notes import PlanNote
@@ -52,7 +51,7 @@ def stop_renamed_services(
     """
     stored = {s.spec.Name: s.spec for s in list_services(changeset.tx, changeset.stack)}
     stopped = {spec.Name: spec for spec in writers}
-    may_hand_over = changeset.defaults.includes(RENAMED_SERVERS)
+    may_hand_over = changeset.rules.hands_over_addresses
     created = [(s, _list_endpoints(s)) for s in specs if may_hand_over and s.Name not in stored]
     for name in sorted(stored.keys() - {spec.Name for spec in specs}):
         old, endpoints = stored[name], _list_endpoints(stored[name])
@@ -109,7 +108,7 @@ def check_renamed_project(changeset: Changeset, specs: Sequence[ServiceSpec]) ->
     Stacks of other scopes are left out, since the user may have no right to list them.
     """
     tx, stack = changeset.tx, changeset.stack
-    if not changeset.defaults.includes(BLOCKING_HAZARDS):
+    if not changeset.rules.stops_at_hazards:
         return
     suffixes = {
         (spec.Name.removeprefix(stack), mount.Source.removeprefix(stack))

@@ -9,9 +9,7 @@ from msgspec.structs import replace
 
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.label_references import check_new_version
-from manager.secrets.core.revocations import (
-    reject_revoked_data,
-)
+from manager.secrets.core.revocations import reject_revoked_data
 from manager.secrets.core.validate import check_older_versions
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import check_gateway_tls_use
@@ -27,7 +25,6 @@ from manager.stacks.write.changeset import Changeset
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent
-from manager.state.queries.compatibility import get_level
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_current_since_ns,
@@ -69,7 +66,7 @@ def put_secret_or_config(changeset: Changeset, kind: SecretOrConfigKind[Any], sp
     check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]
     warnings = check_labels(
-        spec.Labels, LabelScope.SECRET, stored_labels, level=get_level(changeset.tx)
+        spec.Labels, LabelScope.SECRET, stored_labels, level=changeset.rules.level
     )
     changeset.warn(kind.table.kind, spec.Name, warnings)
     is_same = current is not None and _has_same_data(current, spec)

@@ -13,9 +13,7 @@ from manager.orchestrator.core.updater import is_updating
 from manager.orchestrator.core.wanted_slots import is_smoke_test
 from manager.rollouts.core.changes import store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name
-from manager.secrets.core.revocations import (
-    reject_revoked_variables,
-)
+from manager.secrets.core.revocations import reject_revoked_variables
 from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
 from manager.services.core.spec_diff import diff_specs, keep_equivalent_template
@@ -31,12 +29,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedService
-from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
-from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
-from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
-from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS, SMOKE_RUNS
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
@@ -57,17 +51,18 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     service = _find_service(changeset, saved.spec.Name)
     spec = replace(saved.spec, Labels=changeset.with_namespace(saved.spec.Labels))
     spec = normalize_spec(with_current_secrets_and_configs(tx, spec))
-    if changeset.defaults.includes(SAFE_UPDATES):
+    if changeset.rules.starts_first:
         spec = keep_unset_order(spec, saved.spec)
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
     spec = normalize_labels(spec, stored)
-    if changeset.defaults.includes(SCHEDULED_ATTEMPTS):
+    if changeset.rules.limits_scheduled_attempts:
         spec = limit_scheduled_attempts(spec)
     changeset.warn(
-        "service", spec.Name, check_service_spec(spec, stored, tx.nodes, level=get_level(tx))
+        "service",
+        spec.Name,
+        check_service_spec(spec, stored, tx.nodes, level=changeset.rules.level),
     )
-    if feature := find_missing_feature(WriteRequest("", spec, next(iter(stored), None)), tx.schema):
-        raise FeatureUnavailable(feature)
+    changeset.rules.require_spec(spec, next(iter(stored), None))
     if service is None:
         _create(changeset, SavedService(spec, saved.registry_auth))
         return
@@ -117,7 +112,7 @@ def defer_smoke_tests(changeset: Changeset) -> None:
     services, target = changeset.tx.services, changeset.target
     # The tested service may be written only in a later phase.
     planned = [] if target is None else [saved.spec for saved in target.services.values()]
-    for watched in changeset.watched if changeset.defaults.includes(SMOKE_RUNS) else ():
+    for watched in changeset.watched if changeset.rules.defers_smoke_tests else ():
         service = services.find(name=watched.name)
         if service and service.job and is_smoke_test(changeset.tx, service, planned):
             services.update(_with_run_skipped(service))

@@ -25,6 +25,7 @@ from skep.api.types.stacks import (
     StackDeployRequest,
     StackProject,
     WatchState,
+    parse_restored_number,
 )
 
 
@@ -227,6 +228,11 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     keeps_credentials: bool | None = None
     environment: StackEnvironment | None = None
     preview: Preview | None = None
+
+    @property
+    def restored_number(self) -> int:
+        """The revision that this one has restored; 0 unless it is a rollback."""
+        return parse_restored_number(self.summary)
 
     @property
     def is_watched(self) -> bool:

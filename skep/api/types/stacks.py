@@ -33,7 +33,7 @@ DIRTY_SUFFIX = "-dirty"
 """Suffix of a revision's commit if the checkout had uncommitted changes."""
 
 ROLLBACK_SUMMARY = "rollback to revision "
-"""Prefix of a rollback's summary, followed by the revision number. Release 0.3.0 wrote it too."""
+"""Prefix of a rollback's summary, followed by the revision number. All releases store it."""
 
 ABORTED_BY = "aborted by "
 """Prefix of a revision's reason if a user rolled back its deploy. The user's name follows."""
@@ -377,6 +377,12 @@ class WatchStatus(Struct, frozen=True, kw_only=True):
     Reason: str = ""
 
 
+def parse_restored_number(summary: str) -> int:
+    """Return the target in a rollback's summary, or 0. No other code may parse a summary."""
+    prefix, _, number = summary.partition(ROLLBACK_SUMMARY)
+    return int(number) if not prefix and number.isdecimal() else 0
+
+
 class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     """A revision of a stack, and the result of its deploy.
 
@@ -404,6 +410,11 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Watch: WatchStatus | None = None
     Defaults: StackDefaults | None = None
     IsInDataPhase: bool | UnsetType = UNSET
+
+    @property
+    def restored_number(self) -> int:
+        """The revision that this one has restored; 0 unless it is a rollback."""
+        return parse_restored_number(self.Summary)
 
     @property
     def phase(self) -> DeployPhase | None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.services.create import create_service
 from manager.stacks.deploy import DeployInProgress, StackRefused
-from manager.stacks.progress.progress import assess_deploy
+from manager.stacks.steps.table import assess_deploy
 from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.cluster_networks import PortConfig
