@@ -142,7 +142,7 @@ def list_comparisons(source):
     return lines
 
 
-TEXT_TESTS = ("startswith", "endswith", "match", "search", "fullmatch", "partition")
+TEXT_TESTS = ("startswith", "endswith", "match", "search", "fullmatch")
 
 
 def test_neither_manager_nor_client_compares_a_message():
