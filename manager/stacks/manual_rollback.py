@@ -38,7 +38,7 @@ from manager.stacks.credentials.unfinished import (
 from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.machine import fail
-from manager.stacks.progress.exited_servers import iter_rerun_hazards
+from manager.stacks.progress.availability import iter_rerun_hazards
 from manager.stacks.rules import read_revision_rules, read_rules
 from manager.stacks.transitions import store_revision, undo_deploy
 from manager.stacks.write.apply import apply_snapshot

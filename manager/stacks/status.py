@@ -17,10 +17,9 @@ from manager.stacks.core.hotfix import list_written_services
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.environment_status import render_environment
 from manager.stacks.machine import advance
-from manager.stacks.progress.exited_servers import list_completed_tasks
-from manager.stacks.progress.outages import is_down
-from manager.stacks.progress.readiness import describe_unproven
-from manager.stacks.progress.request_errors import assess_requests
+from manager.stacks.progress.availability import is_down, list_completed_tasks
+from manager.stacks.progress.ports import describe_unproven
+from manager.stacks.progress.requests import assess_requests
 from manager.stacks.rules import read_revision_rules
 from manager.stacks.steps.table import assess_deploy
 from manager.state.core.query import View

@@ -31,7 +31,7 @@ from manager.reporting.finding import join_names
 from manager.stacks.checks.groups import explain_group_refusal, find_conversion_hazard
 from manager.stacks.checks.writers import check_writers
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
-from manager.stacks.progress.outages import is_down, iter_serving_tasks
+from manager.stacks.progress.availability import is_down, iter_serving_tasks
 from manager.stacks.progress.restores import find_awaited_dump, list_awaited_dumps
 from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction

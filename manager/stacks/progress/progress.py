@@ -16,10 +16,9 @@ from manager.stacks.core.first_starts import list_spared_services
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.progress.crash_loops import find_new_crash_loop, is_any_unavailable
-from manager.stacks.progress.loopback import find_loopback_fault
-from manager.stacks.progress.readiness import list_new_crashes
+from manager.stacks.progress.failed_tasks import describe_errors, list_failures
+from manager.stacks.progress.ports import find_loopback_fault, list_new_crashes
 from manager.stacks.progress.restores import AwaitedDump, find_awaited_dump, list_awaited_dumps
-from manager.stacks.progress.task_errors import describe_errors, list_failures
 from manager.stacks.progress.task_progress import assess_tasks, has_stopping_tasks
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View

@@ -23,15 +23,15 @@ from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slo
 from manager.orchestrator.groups.core.group import read_group
 from manager.orchestrator.groups.core.scaling import is_shrinking
 from manager.stacks.core.service_progress import ServiceProgress
+from manager.stacks.progress.failed_tasks import describe_errors, get_error, list_failures
 from manager.stacks.progress.job_slots import get_progress_ns, sample_job_slots
-from manager.stacks.progress.primaries import explain_missing_primary, needs_only_primary
-from manager.stacks.progress.readiness import (
+from manager.stacks.progress.ports import (
     find_readiness_failure,
     get_probation_ns,
     get_report_deadline_ns,
     list_new_crashes,
 )
-from manager.stacks.progress.task_errors import describe_errors, get_error, list_failures
+from manager.stacks.progress.primaries import explain_missing_primary, needs_only_primary
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service

@@ -21,7 +21,7 @@ from manager.services.create import add_service
 from manager.services.references import resolve_networks
 from manager.services.update import check_replacement, manual_rollback_status, store_update
 from manager.stacks.core.members import with_network_names
-from manager.stacks.progress.exited_servers import has_exited_server
+from manager.stacks.progress.availability import has_exited_server
 from manager.stacks.progress.task_progress import has_stalled
 from manager.stacks.write.changeset import Changeset
 from manager.state.core.service_spec import normalize_spec

@@ -7,7 +7,7 @@ from functools import partial
 
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.orchestrator.core.readiness import choose_check
-from manager.stacks.progress.readiness import iter_port_faults
+from manager.stacks.progress.ports import iter_port_faults
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.task_summaries import TaskSummaries

@@ -12,7 +12,7 @@ from manager.orchestrator.claims.core.placement import find_serving_task
 from manager.orchestrator.core.crash_loops import CRASH_LOOP_EXITS
 from manager.orchestrator.core.restart import is_finished
 from manager.reporting.finding import suggest_ps_command
-from manager.stacks.progress.exited_servers import is_exited_server
+from manager.stacks.progress.availability import is_exited_server
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

@@ -40,7 +40,7 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.orchestrator.core.updater import is_updating
 from manager.reporting.finding import format_span, is_recent
-from manager.stacks.progress.exited_servers import (
+from manager.stacks.progress.availability import (
     has_run_as_server,
     is_exited_server,
     list_completed_tasks,

@@ -1,4 +1,4 @@
-"""Tell whether a stack's requests succeed after its deploy."""
+"""Collect the errors of a stack's requests, for a deploy's result and for its watch period."""
 
 from __future__ import annotations
 

@@ -1,9 +1,11 @@
-"""Judge a deployed service by its tasks' ports, and by its crashes since the deploy began."""
+"""Collect the faults of the ports of a stack's tasks, for a deploy and for `skep status`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
+
+from msgspec import Struct
 
 from manager.dispatcher.core.port_moves import find_former_ports
 from manager.orchestrator.core.crash_loops import summarize_error
@@ -18,11 +20,13 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import select_tasks
+from skep.api.databases import is_database_server
+from skep.api.first_starts import FIRST_START_LABEL
 from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
-from skep.api.readiness import describe_fault, list_client_ports
+from skep.api.readiness import describe_fault, is_web_server, list_client_ports
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.readiness import PortReport, PortState
+from skep.api.types.readiness import PortReport, PortState, ReadinessReport
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.types.tasks import TaskState
 from skep.api.wire_version import supported_version
@@ -30,6 +34,7 @@ from skep.process.times import MINUTE_NS, SECOND_NS
 
 _REPORTING_WIRE_VERSION: Final = 4
 _FIRST_REPORT_TIMEOUT_NS: Final = 2 * SECOND_NS
+_GRACE_NS: Final = MINUTE_NS
 
 
 def find_readiness_failure(
@@ -143,3 +148,53 @@ def _list_judged_ports(service: Service) -> list[int]:
     spec = service.spec
     is_judged = service.job is None and READINESS.read(spec.Labels) is not ReadinessMode.OFF
     return list_client_ports(spec.Labels, list_ports(spec)) if is_judged else []
+
+
+class LoopbackFault(Struct, frozen=True):
+    """The fault of an unreachable task. It fails the deploy at `due_ns`; if 0, at the deadline."""
+
+    message: str
+    due_ns: int
+
+
+def find_loopback_fault(
+    view: View | Transaction, revision: StackRevision, service: Service
+) -> LoopbackFault | None:
+    """Return the fault of a deploy's own task that has a port on loopback, and no open port."""
+    rules, is_asked = read_revision_rules(view, revision), READINESS.is_set(service.spec.Labels)
+    is_strict = rules.requires_answers or is_asked
+    # An existing service may work behind a proxy, and publish only a debugger's port.
+    is_existing = not is_strict and service.spec.Name in revision.baseline.services
+    if is_existing or not (is_asked or rules.fails_unreachable_services):
+        return None
+    for task, port, fault in iter_port_faults(view, service, _listens_only_on_loopback):
+        report = task.status.Readiness
+        if (
+            report is not None
+            and port.State is PortState.LOOPBACK
+            and task.meta.created_ns >= revision.meta.created_ns
+            and task.spec == service.spec.TaskTemplate
+        ):
+            due_ns = task.running_ns + report.StartupSeconds * SECOND_NS + _GRACE_NS
+            return LoopbackFault(
+                f"it {fault}, or set {READINESS}=off",
+                due_ns if is_strict and not _may_be_initializing(task, report) else 0,
+            )
+    return None
+
+
+def _listens_only_on_loopback(task: Task) -> bool:
+    report = task.status.Readiness
+    states = [] if report is None else [port.State for port in report.Ports]
+    return PortState.LOOPBACK in states and not any(state.is_open for state in states)
+
+
+def _may_be_initializing(task: Task, report: ReadinessReport) -> bool:
+    """Return whether a task may be running a temporary server, or may yet open another port."""
+    container = task.spec.ContainerSpec
+    if container is None or any(port.State is PortState.CLOSED for port in report.Ports):
+        return True
+    command = [*container.Command, *container.Args]
+    has_new_data = FIRST_START_LABEL in task.service_labels
+    is_database = is_database_server(container.Image, command, task.service_labels)
+    return is_database or (has_new_data and not is_web_server(command))

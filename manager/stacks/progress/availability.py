@@ -1,7 +1,8 @@
-"""Distinguish a server that has exited with code 0 from a completed one-shot command.
+"""Find the services of a stack that are down, whether or not a deploy has changed them.
 
-Both have the label `skep.may-exit`, and neither is restarted. However, `skep status` reports an
-exited server, and the next deploy starts it again, as `docker compose up` does.
+A server that has exited with code 0 is down, and a completed one-shot command is not. Both have the
+label `skep.may-exit`, and neither is restarted. However, `skep status` reports an exited server,
+and the next deploy starts it again, as `docker compose up` does.
 """
 
 from __future__ import annotations
@@ -10,14 +11,17 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.crash_loops import CRASH_LOOP_EXITS, EARLY_EXIT_NS
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import list_dependencies_on
-from manager.orchestrator.core.wanted_slots import group_slots
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import may_get_traffic
 from manager.state.queries.stacks import list_revisions
+from manager.state.queries.targets import is_target
 from skep.api.labels.table.services import MAY_EXIT, Condition
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import NAMESPACE_LABEL, StackChange
@@ -25,6 +29,28 @@ from skep.api.types.tasks import RestartCondition
 from skep.process.times import MINUTE_NS
 
 _LONG_RUN_NS: Final = 5 * MINUTE_NS
+
+
+def is_down(state: View | Transaction, service: Service, now_ns: int) -> bool:
+    """Return whether a service needs a healthy task, and has none outside a crash loop."""
+    if service.job is not None or not count_wanted_tasks(state, service):
+        return False
+    if not all(_is_between_crashes(task, now_ns) for task in iter_serving_tasks(state, service)):
+        return False
+    has_completed = bool(list_completed_tasks(state, service, now_ns))
+    return not has_completed or has_exited_server(state, service, now_ns)
+
+
+def iter_serving_tasks(state: View | Transaction, service: Service) -> Iterator[Task]:
+    """Yield the tasks that get traffic."""
+    # A task on a lost node keeps its last reported state.
+    targets = filter(is_target, state.tasks.by(service=service.id))
+    return (task for task in targets if may_get_traffic(state.unfiltered.nodes.get(task.node_id)))
+
+
+def _is_between_crashes(task: Task, now_ns: int) -> bool:
+    is_looping = task.consecutive_early_exits >= CRASH_LOOP_EXITS
+    return is_looping and now_ns - task.running_ns < EARLY_EXIT_NS
 
 
 def list_completed_tasks(view: View | Transaction, service: Service, now_ns: int) -> list[Task]:
