@@ -10,6 +10,7 @@ from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.claims.core.same_node import is_member, list_member_claims, list_members
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.blocked_update import explain_blocked_update
+from manager.orchestrator.core.database_passwords import is_locked_out
 from manager.orchestrator.core.dependencies import (
     find_unrecorded_release,
     find_wait,
@@ -17,6 +18,7 @@ from manager.orchestrator.core.dependencies import (
 )
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.exclusive_jobs import describe_earlier_attempt, is_exclusive_job
+from manager.orchestrator.core.failed_rotations import find_working_versions
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import OmittedSlots
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
@@ -41,13 +43,13 @@ from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.replication import has_group, is_group_task
 from manager.state.queries.rollouts import active_rollout, is_latest_update, stable_service
 from manager.state.queries.scopes import find_scope
-from manager.state.queries.stacks import has_stack_default
+from manager.state.queries.stacks import has_stack_default, keeps_old_behavior
 from manager.state.queries.task_state import is_refused_by_scheduler, keeps_running
 from manager.state.queries.volume_operations import list_claim_operations
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.behavior_changes.v0_4 import LAST_TASKS_IN_DRAINS, SAFE_UPDATES, UNSCHEDULABLE_UPDATES
 from skep.api.behavior_changes.v0_5 import STAND_INS
-from skep.api.behavior_changes.v0_6 import MONITORED_DELAYS
+from skep.api.behavior_changes.v0_6 import FIRST_TRIES, MONITORED_DELAYS
 from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
@@ -88,6 +90,7 @@ def build_service_view(
     uses_safe_updates = uses_new_defaults or is_rolling_back_immediately(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     stable = find_stable_service(view, service)
+    check = choose_check(view, service, has_rollout=rollout is not None)
     return ServiceView(
         service=service,
         tasks=tasks,
@@ -99,6 +102,7 @@ def build_service_view(
         waits_for_down_node=wait.is_for_node,
         waits_for_data=wait.is_for_data,
         waits_for_password=wait.is_for_password,
+        is_locked_out=stable is not None and _has_locked_out_task(view, tasks),
         held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,
@@ -116,7 +120,10 @@ def build_service_view(
         has_new_defaults=uses_new_defaults,
         defaults_to_start_first=uses_safe_updates and starts_first_by_default(view, service),
         waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),
-        readiness_check=choose_check(view, service, has_rollout=rollout is not None),
+        readiness_check=check,
+        guards_stop_first=check is not None
+        and not keeps_old_behavior(view, service.spec, FIRST_TRIES),
+        working_versions=find_working_versions(view, service, stable, tasks),
         pinned_task_ids=frozenset(task.id for task in tasks if _waits_for_data(view, task)),
         needed_task_ids=frozenset(
             t.id
@@ -133,6 +140,11 @@ def build_service_view(
         waits_only_for_group=bool(dissolution) and not wait.reason,
         omitted=omitted,
     )
+
+
+def _has_locked_out_task(view: View, tasks: list[Task]) -> bool:
+    specs = {task.spec_version: task.spec for task in tasks if keeps_running(task)}
+    return any(is_locked_out(view, spec) for spec in specs.values())
 
 
 def _follows_claims(view: View, service: Service) -> bool:

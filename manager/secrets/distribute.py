@@ -18,7 +18,12 @@ from manager.gateway.core.maintenance import check_page_config
 from manager.gateway.core.offline_nodes import list_password_warnings
 from manager.orchestrator.core.database_passwords import changes_client_password
 from manager.orchestrator.core.dirty import differs_beyond_versions
-from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
+from manager.orchestrator.core.spec_versions import (
+    get_secondary_version,
+    replace_versions_in_rollout,
+    with_new_spec,
+    with_version_ids,
+)
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.rollouts.core.changes import record_service_change
 from manager.secrets.core.expiry import describe_expired
@@ -32,20 +37,17 @@ from manager.secrets.core.password_rotation import (
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 from manager.state.core.query import Rows
-from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import get_number, list_older_versions
 from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.access.principal import SYSTEM
-from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.contents import RotateResponse
-from skep.api.types.services import ServiceSpec
 
 
 def distribute_version(
@@ -76,7 +78,9 @@ def distribute_version(
     services: list[Service] = _update_services(tx, new_ids, author)
     warnings = warnings or describe_expired(current, tx.now_ns)
     for service in services:
-        warnings += list_rotation_warnings(tx, service.spec, _with_new_ids(service.spec, new_ids))
+        warnings += list_rotation_warnings(
+            tx, service.spec, with_version_ids(service.spec, new_ids)
+        )
     refusing = [service.spec.Name for service in services if is_refusing_password(tx, service)]
     return RotateResponse(
         ID=current.id,
@@ -108,8 +112,8 @@ def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -
     services = [s for s in list_services_using(tx, new_ids) if _uses_old_version(tx, s, new_ids)]
     for service in services:
         for spec in specs_in_use(tx, service):
-            check_variable_values(tx, _with_new_ids(spec, new_ids))
-        rotated = _with_new_ids(service.spec, new_ids)
+            check_variable_values(tx, with_version_ids(spec, new_ids))
+        rotated = with_version_ids(service.spec, new_ids)
         check_member_secret(tx, service.spec, rotated)
         check_password_rotation(tx, service.spec, rotated)
         _rotate_service(tx, service, new_ids, author)
@@ -136,11 +140,11 @@ def _rotate_service(
 ) -> None:
     rollout = active_rollout(tx, service.id)
     if rollout is not None and _canary_differs_from_stable(tx, service, rollout):
-        _rotate_stable_and_canary(tx, service, rollout, new_ids)
+        replace_versions_in_rollout(tx, service, rollout, new_ids)
         return
     # Do not run a job again: repeating a migration or a restore could destroy data.
     updated = replace(
-        with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
+        with_new_spec(service, with_version_ids(service.spec, new_ids), tx.now_ns), job=service.job
     )
     if rollout is None and author == SYSTEM.author and _has_failed_change(service):
         # Stay paused: resuming would roll the failed change out to one more batch on every sync.
@@ -165,8 +169,8 @@ def _keep_rollback_target(
     """Make a rollback undo the unfinished update, and not the rotation that interrupted it."""
     if original.previous_spec is None:
         return updated
-    previous_spec = _with_new_ids(original.previous_spec, new_ids)
-    previous_version = _secondary_spec_version(updated.spec_version)
+    previous_spec = with_version_ids(original.previous_spec, new_ids)
+    previous_version = get_secondary_version(updated.spec_version)
     if previous_spec == updated.spec:  # the unfinished update is a rotation too
         previous_spec, previous_version = original.previous_spec, original.previous_spec_version
     return replace(
@@ -175,38 +179,3 @@ def _keep_rollback_target(
         previous_spec_version=previous_version,
         previous_registry_auth=original.previous_registry_auth,
     )
-
-
-def _rotate_stable_and_canary(
-    tx: Transaction, service: Service, rollout: Rollout, new_ids: Mapping[str, str]
-) -> None:
-    """Update a rollout's stable and canary revisions in place.
-
-    The orchestrator then replaces the tasks of both revisions. The rollout continues, and the new
-    version stays in use even if the rollout is aborted.
-    """
-    version = next_spec_version(service)
-    spec_versions = {rollout.canary: version, rollout.stable: _secondary_spec_version(version)}
-    updated = replace(service, spec=_with_new_ids(service.spec, new_ids), spec_version=version)
-    previous_spec = service.previous_spec
-    for revision in revisions_of(tx, service.id):
-        if revision.number not in spec_versions:
-            continue
-        spec, spec_version = _with_new_ids(revision.spec, new_ids), spec_versions[revision.number]
-        tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
-        if previous_spec is not None and has_same_tasks(previous_spec, revision.spec):
-            rotated = _with_new_ids(previous_spec, new_ids)
-            updated = replace(updated, previous_spec=rotated, previous_spec_version=spec_version)
-    tx.services.update(updated)
-
-
-def _secondary_spec_version(spec_version: int) -> int:
-    """Return a spec version for a second spec that is written in the same transaction.
-
-    It is negative, so that it cannot collide with ordinary versions, which are log indexes.
-    """
-    return -spec_version
-
-
-def _with_new_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
-    return replace(spec, TaskTemplate=replace_version_ids(spec.TaskTemplate, new_ids))

@@ -34,14 +34,6 @@ HAZARD_FOR_EACH_SECRET = Fault(
     "a plan guesses for each changed secret that a server has the old value, and does not ask it",
     r"false warning: Hazard \(credential\): secret .* may still have the old one",
 )
-WRONG_SECRET_STAYS = Fault(
-    "a rotation only pauses at a failing task, also if the last working one has stopped for it",
-    r"no write works: `printf .* skep secret rotate .* has ended with 3",
-)
-CANARY_ROTATION_IS_NOT_COMPARED = Fault(
-    "a rotation during a canary replaces the tasks without comparing them with the old ones",
-    r"no write works: `printf .* skep secret rotate .*: 500 ",
-)
 ROLLBACK_IS_NOT_JUDGED = Fault(
     "a rollback succeeds once its task is ready, and does not look at the failing requests",
     r"no write works: `skep rollback` has ended with 0",

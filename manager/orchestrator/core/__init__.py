@@ -9,6 +9,8 @@ A *slot* is the position of one replica, and holds its current and past tasks.
     update_progress.py                     measures an update, and pauses it or rolls it back
     handover.py  immediate.py              handle stop-first replacement and immediate rollbacks
     canaries.py                            creates canary tasks; replaces the updater in a rollout
+    readiness.py                           compares each replacement with the tasks that it replaces
+    failed_rotations.py                    returns to the secrets with which a service has worked
     reload_planning.py                     reloads a task's secrets instead of replacing the task
     failover.py  anchors.py                handle tasks that still serve traffic on a down node
     stand_ins.py                           covers for the stateless tasks of a silent node

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from msgspec import Struct
 
 from manager.state.objects.group import GroupRecord
@@ -72,6 +74,18 @@ class RollBack(Struct, frozen=True):
     status: UpdateStatus
 
 
+class UndoRotation(Struct, frozen=True):
+    """Return a service to the secret and config versions with which it has worked.
+
+    working_versions:  maps the id of each rotated version to that of the working version.
+    cause:             describes the failed task, for the update's status.
+    """
+
+    service_id: str
+    working_versions: Mapping[str, str]
+    cause: str
+
+
 class RecordRelease(Struct, frozen=True):
     """Record that a release of a service has run, so that it no longer waits for dependencies.
 
@@ -99,6 +113,7 @@ Action = (
     | DeleteService
     | SetUpdateStatus
     | RollBack
+    | UndoRotation
     | RecordRelease
     | RecordGroup
 )

@@ -24,8 +24,10 @@ from manager.orchestrator.core.actions import (
     SetDesiredState,
     SetUpdateStatus,
     SetWaitReason,
+    UndoRotation,
 )
 from manager.orchestrator.core.dependencies import with_started_release
+from manager.orchestrator.core.failed_rotations import undo_rotation
 from manager.orchestrator.core.kept_secrets import find_rollback_spec
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.orchestrator.core.reload_progress import request_reload
@@ -34,13 +36,11 @@ from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.revisions import delete_revisions, record_revision
+from manager.state.queries.revisions import ROLLBACK_AUTHOR, delete_revisions, record_revision
 from manager.state.queries.task_state import reject_task
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.guards import keep_guards
 from skep.api.types.tasks import TaskState
-
-ROLLBACK_AUTHOR = "failed update"
 
 _TEMPLATE_FIELDS = attrgetter(
     "service_id", "spec", "service_labels", "status", "networks", "endpoint"
@@ -115,7 +115,7 @@ def _reload_task(tx: Transaction, action: ReloadTask) -> None:
 
 def _apply_service_action(
     tx: Transaction,
-    action: DeleteService | SetUpdateStatus | RollBack | RecordRelease | RecordGroup,
+    action: DeleteService | SetUpdateStatus | RollBack | UndoRotation | RecordRelease | RecordGroup,
 ) -> None:
     service = tx.services.get(action.service_id)
     if service is None:
@@ -150,5 +150,7 @@ def _apply_service_action(
                 update_status=status,
             )
             record_revision(tx, service, tx.services.update(rolled_back), ROLLBACK_AUTHOR)
+        case UndoRotation():
+            undo_rotation(tx, service, action)
         case _:
             assert_never(action)

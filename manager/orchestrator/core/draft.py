@@ -25,7 +25,7 @@ from manager.orchestrator.core.defaults import UpdateSettings, get_service_polic
 from manager.orchestrator.core.dirty import CanaryClassifier, is_dirty, needs_update
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
-from manager.orchestrator.core.readiness import build_baseline, with_check
+from manager.orchestrator.core.readiness import build_baseline, inherit_baseline, with_check
 from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.view import NewId, ServiceView
 from manager.scheduler.core.pipeline import fits_any
@@ -36,7 +36,7 @@ from manager.state.objects.task import CrashCount, Task
 from manager.state.queries.node_status import is_silent, is_up
 from manager.state.queries.replication import is_group_task
 from manager.state.queries.targets import is_target
-from skep.api.types.readiness import ReadinessCheck
+from skep.api.types.readiness import ReadinessCheck, ReadinessReport
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 
 _NONE_OMITTED = OmittedSlots()
@@ -330,17 +330,42 @@ class ServiceDraft:
         return self._template[1]
 
     def _build_readiness_check(self, version: Service) -> ReadinessCheck | None:
-        """Return the check for a version's tasks, with a baseline if an older release serves."""
-        check, service = self.view.readiness_check, self.service
-        if check is None or version.spec_version != service.spec_version:
+        """Return the check for a version's tasks, with a baseline if they replace other tasks."""
+        check = self.view.readiness_check
+        if check is None or not self._is_wanted(version):
             return check
         tasks = [*self._original_tasks.values()]
         if self.omitted.outdated:
             tasks += self.omitted.load(min(self.omitted.outdated, key=slot_order))
+        return replace(check, baseline=self._find_baseline(version, tasks))
+
+    def _is_wanted(self, version: Service) -> bool:
+        """Return whether a version is the service's, or the stable version of its rollout."""
+        return version is self.view.stable or version.spec_version == self.service.spec_version
+
+    def _find_baseline(self, version: Service, tasks: list[Task]) -> ReadinessReport | None:
+        """Return how the tasks answer that a version replaces, whatever the cause."""
+
+        def is_replaced(task: Task) -> bool:
+            return is_dirty(version, task, self.nodes.get(task.node_id))
+
         serving = [*filter(is_target, tasks)]
-        if not any(is_dirty(service, task, self.nodes.get(task.node_id)) for task in serving):
-            return check
-        return replace(check, baseline=build_baseline(service.spec, serving))
+        own_side = [task for task in serving if self.service_for(task) is version]
+        if any(map(is_replaced, own_side)):
+            return build_baseline(version.spec, own_side)
+        if version is self.view.stable:
+            return None
+        if any(map(is_replaced, serving)):
+            return build_baseline(version.spec, serving)
+        if serving or not self.view.guards_stop_first:
+            return None
+        # The last task that served has stopped for a replacement that is now replaced too.
+        for task in sorted(tasks, key=task_order, reverse=True):
+            if task.running_ns or not (is_replaced(task) or self.is_runnable(task)):
+                break
+            if baseline := inherit_baseline(version.spec, task):
+                return baseline
+        return None
 
     def set_desired_state(self, task: Task, state: TaskState) -> None:
         """Plan a change of a task's desired state."""

@@ -1,6 +1,6 @@
 """Derive a new task's readiness check from the reports on the tasks that serve.
 
-A task gets a baseline only while a task of another release runs. A restart outside an update
+A task gets a baseline only if it replaces tasks with another spec. A restart outside an update
 therefore never fails the check, and neither does the restart of a service that has no other task.
 """
 
@@ -92,7 +92,7 @@ def build_baseline(spec: ServiceSpec, serving: Sequence[Task]) -> ReadinessRepor
     reported = [(task, task.status.Readiness) for task in serving if task.status.Readiness]
     compared = ([pair for pair in reported if pair[1].IsSettled] or reported)[:_MAX_COMPARED_TASKS]
     ports = []
-    for port in list_client_ports(spec.Labels, list_ports(spec)) or [ANY_PORT]:
+    for port in _list_compared_ports(spec):
         states = [_find_old_state(spec, port, task, report) for task, report in compared]
         if known := [state for state in states if state is not None]:
             ports.append(PortReport(port, min(known)))
@@ -101,6 +101,22 @@ def build_baseline(spec: ServiceSpec, serving: Sequence[Task]) -> ReadinessRepor
         OtherPorts=tuple(sorted({port for _, report in compared for port in report.OtherPorts})),
         StartupSeconds=max((report.StartupSeconds for _, report in compared), default=0),
     )
+
+
+def get_baseline(task: Task) -> ReadinessReport | None:
+    """Return the baseline that a task must reach before it counts as running."""
+    text = task.service_labels.get(READINESS_CHECK_LABEL)
+    return None if text is None else msgspec.json.decode(text, type=ReadinessCheck).baseline
+
+
+def inherit_baseline(spec: ServiceSpec, task: Task) -> ReadinessReport | None:
+    """Return a task's baseline, unless it has ports that `spec` does not offer to clients."""
+    baseline, ports = get_baseline(task), _list_compared_ports(spec)
+    return baseline if baseline and all(port.Port in ports for port in baseline.Ports) else None
+
+
+def _list_compared_ports(spec: ServiceSpec) -> list[int]:
+    return list_client_ports(spec.Labels, list_ports(spec)) or [ANY_PORT]
 
 
 def with_check(task: Task, check: ReadinessCheck | None) -> Task:

@@ -18,7 +18,11 @@ from manager.orchestrator.core.jobs import (
 from manager.orchestrator.core.rebalance import rebalance
 from manager.orchestrator.core.replicated import remove_slot, scale
 from manager.orchestrator.core.restart import restart_tasks, start_waiting_tasks
-from manager.orchestrator.core.secret_rotation import rotate_job_tasks, rotate_rollout_tasks
+from manager.orchestrator.core.secret_rotation import (
+    rotate_job_tasks,
+    rotate_rollout_tasks,
+    undo_failed_rotation,
+)
 from manager.orchestrator.core.stand_ins import start_stand_ins
 from manager.orchestrator.core.updater import advance_update
 from manager.orchestrator.core.view import NewId, ServiceView
@@ -36,10 +40,15 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     rolled back to a previous spec that requires different tasks, or changed a group's record.
     """
     draft = ServiceDraft(view, now_ns, new_id)
-    mode = view.service.spec.Mode
     if view.service.is_removed:
         _remove_service(draft)
-        return draft.plan()
+    elif not undo_failed_rotation(draft):
+        _reconcile_tasks(draft)
+    return draft.plan()
+
+
+def _reconcile_tasks(draft: ServiceDraft) -> None:
+    view, mode = draft.view, draft.service.spec.Mode
     if view.service.job is not None:
         stop_old_runs(draft)
     is_global = mode.Global is not None or mode.GlobalJob is not None
@@ -51,7 +60,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     stop_duplicates(draft)
     if view.waits_for_data:
         start_waiting_tasks(draft)  # those that restart an earlier spec
-        return draft.plan()
+        return
     if is_global and view.rollout is not None and view.stable is not None:
         roll_out_global(draft, view.rollout, view.stable)
     elif view.aborted_ns:
@@ -65,7 +74,6 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
         delete_unstarted_tasks(draft)
     if view.started_release:
         draft.add_action(RecordRelease(view.service.id, view.started_release))
-    return draft.plan()
 
 
 def _replace_healthy_tasks(draft: ServiceDraft) -> None:

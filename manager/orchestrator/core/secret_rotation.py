@@ -1,28 +1,91 @@
 """Replace or reload tasks that use an outdated secret or config, in rollouts and in jobs.
 
-For other services, the rolling updater does this. A rollout's canary tasks and stable tasks are
-rotated separately.
+For other services, the rolling updater does this.
 """
 
 from __future__ import annotations
 
+from itertools import chain
+
+from manager.orchestrator.core.actions import UndoRotation
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import has_older_versions, is_stale
-from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.reload_planning import occupies_batch_slot, try_reload
 from manager.orchestrator.core.restart import is_finished
+from manager.orchestrator.core.update_progress import (
+    are_unproven,
+    describe_failure,
+    has_failed_early,
+)
+from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.state.objects.task import Task
+from skep.api.reasons.tasks import TaskReason
+from skep.api.types.services import FailureAction
 from skep.api.types.tasks import TaskState
 
 
 def rotate_rollout_tasks(draft: ServiceDraft) -> None:
     """Replace a rollout's tasks that use outdated secrets, keeping each on its own spec version.
 
-    The replacement starts first, so that even an invalid secret does not interrupt traffic. Canary
-    tasks and stable tasks are replaced in separate batches of `--update-parallelism`.
+    Each replacement starts first, and is compared with the tasks of its side. One stable task tries
+    a new version first, so that a wrong value does not abort a sound release.
     """
-    for slots in draft.group_by_version():
-        _rotate_slots(draft, slots)
+    _stop_replaced_tasks(draft)
+    for is_canary, slots in enumerate(draft.group_by_version()):
+        is_tried = _is_tried(draft, slots, is_canary=bool(is_canary))
+        is_done = _rotate_side(draft, slots, is_tried=is_tried)
+        # A canary that waited without a valid password would fail the comparison of requests.
+        if not (is_tried or is_done or draft.view.is_locked_out):
+            return
+
+
+def _stop_replaced_tasks(draft: ServiceDraft) -> None:
+    monitor_ns = update_policy(draft.service.spec, is_rollback=False).monitor_ns
+    for tasks in chain.from_iterable(draft.group_by_version()):
+        runnable = [task for task in tasks if draft.is_runnable(task)]
+        outdated = [task for task in runnable if _is_outdated(draft, task)]
+        running = [t for t in runnable if t not in outdated and t.status.State is TaskState.RUNNING]
+        if outdated and running and not are_unproven(draft, running, monitor_ns):
+            for task in outdated:
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _is_tried(draft: ServiceDraft, slots: tuple[list[Task], ...], *, is_canary: bool) -> bool:
+    """Return whether a task of one side serves with the side's secrets and configs."""
+    omitted = draft.omitted
+    if (omitted.canaries if is_canary else omitted.filled.keys()) - omitted.starting:
+        return True
+    for tasks in filter(None, slots):
+        own = [*filter(draft.is_runnable, tasks)]
+        slot = filter(draft.is_runnable, draft.slots()[get_slot_key(tasks[0])])
+        is_settled = all(map(is_healthy, slot)) and not occupies_rotation_batch(draft, tasks)
+        if own and is_settled and not any(_is_outdated(draft, task) for task in own):
+            return True
+    return False
+
+
+def undo_failed_rotation(draft: ServiceDraft) -> bool:
+    """Undo a rotation with which a rollout's stable task has failed; return whether it did.
+
+    A canary task that fails with it fails the rollout, since the stable tasks have accepted it.
+    """
+    stable, working_versions = draft.view.stable, draft.view.working_versions
+    if stable is None or not working_versions:
+        return False
+    policy = update_policy(draft.service.spec, is_rollback=False)
+    for tasks in draft.slots().values() if policy.action is not FailureAction.CONTINUE else ():
+        tries = [task for task in tasks if task.spec_version == stable.spec_version]
+        failed = [t for t in tries if has_failed_early(t, policy) and _is_own_failure(t)]
+        if failed:
+            cause = describe_failure(failed[0])
+            draft.add_action(UndoRotation(stable.id, working_versions, cause))
+            return True
+    return False
+
+
+def _is_own_failure(task: Task) -> bool:
+    return not task.attempt and TaskReason.NODE_RESTARTED not in task.reasons
 
 
 def occupies_rotation_batch(draft: ServiceDraft, tasks: list[Task]) -> bool:
@@ -32,28 +95,27 @@ def occupies_rotation_batch(draft: ServiceDraft, tasks: list[Task]) -> bool:
     return occupies_batch_slot(draft, tasks, update_policy(draft.service.spec, is_rollback=False))
 
 
-def _rotate_slots(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
+def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...], *, is_tried: bool) -> bool:
+    """Rotate the canary tasks or the stable tasks; return whether none is left to rotate."""
     policy = update_policy(draft.service.spec, is_rollback=False)
     busy_count = 0
     waiting: list[Task] = []
     for tasks in slots:
         runnable = [task for task in tasks if draft.is_runnable(task)]
         outdated = [task for task in runnable if _is_outdated(draft, task)]
-        current = [task for task in runnable if task not in outdated]
         if not outdated:
             busy_count += occupies_rotation_batch(draft, tasks)
-        elif any(task.status.State is TaskState.RUNNING for task in current):
-            for task in outdated:
-                draft.set_desired_state(task, TaskState.SHUTDOWN)
-        elif current or _has_replacement_exited(draft, tasks[-1]):
+        elif len(outdated) < len(runnable) or _has_replacement_exited(draft, tasks[-1]):
             busy_count += 1
-        elif not draft.view.waits_for_password:
+        else:
             waiting.append(outdated[0])
-    parallelism = policy.parallelism
-    for task in waiting[: max(parallelism - busy_count, 0)] if parallelism else waiting:
+    parallelism = policy.parallelism if is_tried else 1
+    batch = waiting[: max(parallelism - busy_count, 0)] if parallelism else waiting
+    for task in () if draft.view.waits_for_password else batch:
         version = draft.service_for(task)
         if not try_reload(draft, [task], version):
             draft.create(draft.target_state, slot=task.slot, version=version, is_replacement=True)
+    return not waiting and not busy_count
 
 
 def _is_outdated(draft: ServiceDraft, task: Task) -> bool:

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
 from manager.orchestrator.core.cron_schedule import changes_run_times
 from manager.orchestrator.core.replicated import get_replicas
+from manager.state.core.secret_references import replace_version_ids
+from manager.state.core.transaction import Transaction
+from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import JobRun, Service
+from manager.state.queries.revisions import revisions_of
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.services import CLEANS_DATA, SCHEDULE
+from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 
 
@@ -32,6 +39,41 @@ def next_spec_version(service: Service) -> int:
     The object's version may not be final yet if one Raft entry updates the service twice.
     """
     return max(service.meta.version_index, service.spec_version + 1)
+
+
+def get_secondary_version(spec_version: int) -> int:
+    """Return a spec version for a second spec that is written in the same transaction.
+
+    It is negative, so that it cannot collide with ordinary versions, which are log indexes.
+    """
+    return -spec_version
+
+
+def with_version_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
+    """Return a spec with other versions of its secrets and configs; `new_ids` maps their ids."""
+    return replace(spec, TaskTemplate=replace_version_ids(spec.TaskTemplate, new_ids))
+
+
+def replace_versions_in_rollout(
+    tx: Transaction, service: Service, rollout: Rollout, new_ids: Mapping[str, str]
+) -> None:
+    """Give a rollout's revisions other versions of secrets and configs, which outlast an abort."""
+    version = next_spec_version(service)
+    spec_versions = {rollout.canary: version, rollout.stable: get_secondary_version(version)}
+    updated = replace(service, spec=with_version_ids(service.spec, new_ids), spec_version=version)
+    previous_spec = service.previous_spec
+    for revision in revisions_of(tx, service.id):
+        if revision.number not in spec_versions:
+            continue
+        spec, spec_version = (
+            with_version_ids(revision.spec, new_ids),
+            spec_versions[revision.number],
+        )
+        tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
+        if previous_spec is not None and has_same_tasks(previous_spec, revision.spec):
+            rotated = with_version_ids(previous_spec, new_ids)
+            updated = replace(updated, previous_spec=rotated, previous_spec_version=spec_version)
+    tx.services.update(updated)
 
 
 def next_job_run(service: Service, spec: ServiceSpec, now_ns: int) -> JobRun | None:

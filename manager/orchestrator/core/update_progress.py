@@ -5,11 +5,12 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.core.actions import RollBack, SetUpdateStatus
+from manager.orchestrator.core.actions import RollBack, SetUpdateStatus, UndoRotation
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.readiness import has_only_started
 from manager.orchestrator.core.reload_progress import (
     get_ready_ns,
     get_reload_error,
@@ -26,11 +27,12 @@ from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
-from skep.process.times import from_api_time, to_api_time
+from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
-_ROLLED_BACK_MESSAGE = "update rolled back"
+_MIN_UPTIME_NS = 2 * SECOND_NS
+ROLLED_BACK_MESSAGE = "update rolled back"
 
 
 class RunningUpdate(Struct, frozen=True):
@@ -164,6 +166,15 @@ def _find_failure(task: Task) -> TaskFailure | None:
     )
 
 
+def are_unproven(draft: ServiceDraft, running: list[Task], monitor_ns: int) -> bool:
+    """Return whether new tasks show no sign of working yet, so that an old task must stay."""
+    proven_ns = min(
+        task.running_ns + (monitor_ns if task.attempt else min(monitor_ns, _MIN_UPTIME_NS))
+        for task in running
+    )
+    return all(map(has_only_started, running)) and draft.wait_until(proven_ns)
+
+
 def handle_failures(
     draft: ServiceDraft,
     progress: UpdateProgress,
@@ -182,10 +193,12 @@ def handle_failures(
     failure = judge(evidence, UPDATE).failure
     if failure is None or policy.action is FailureAction.CONTINUE:
         return False
-    task = f"{failure.task}: {failure.error}" if failure.error else failure.task
-    cause = f"due to failure or early termination of task {task}"
+    cause = _describe_cause(failure.task, failure.error)
     service = draft.service
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
+    if draft.view.working_versions and (is_rollback or policy.action is FailureAction.PAUSE):
+        draft.add_action(UndoRotation(service.id, draft.view.working_versions, cause))
+        return True
     if is_rollback:
         state, message = UpdateState.ROLLBACK_PAUSED, f"rollback paused {cause}"
     elif policy.action is FailureAction.ROLLBACK and service.previous_spec is not None:
@@ -214,6 +227,15 @@ def _plan_rollback(
         status,
         State=UpdateState.ROLLBACK_STARTED,
         StartedAt=to_api_time(draft.now_ns),
-        Message="; ".join([f"{_ROLLED_BACK_MESSAGE} {cause}", *notes]),
+        Message="; ".join([f"{ROLLED_BACK_MESSAGE} {cause}", *notes]),
     )
     return RollBack(service.id, rollback_status)
+
+
+def describe_failure(task: Task) -> str:
+    """Name a failed task as the cause of a state, with the reason that its node has reported."""
+    return _describe_cause(task.id, get_reload_error(task) or task.status.Err)
+
+
+def _describe_cause(task_id: str, error: str) -> str:
+    return f"due to failure or early termination of task {task_id}{error and f': {error}'}"

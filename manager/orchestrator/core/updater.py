@@ -39,14 +39,14 @@ from manager.orchestrator.core.handover import (
     list_handovers,
     replace_stop_first,
 )
-from manager.orchestrator.core.immediate import is_rolling_back_immediately
+from manager.orchestrator.core.immediate import has_rollback_status, is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import SlotKey
-from manager.orchestrator.core.readiness import has_only_started
 from manager.orchestrator.core.reload_planning import try_reload
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.update_progress import (
     UPDATING_STATES,
     UpdateProgress,
+    are_unproven,
     get_running_update,
     handle_failures,
     measure_progress,
@@ -64,11 +64,10 @@ from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
-from skep.process.times import SECOND_NS, from_api_time, to_api_time
+from skep.process.times import from_api_time, to_api_time
 
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _BUDGET_REASON = f"{MAX_UNAVAILABLE} allows no more unavailable tasks"
-_MIN_UPTIME_NS = 2 * SECOND_NS
 
 
 def advance_update(draft: ServiceDraft) -> None:
@@ -314,11 +313,7 @@ def _is_release_unproven(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> bo
         return False
     update = get_running_update(draft.service)
     monitor_ns = (update.policy if update else draft.get_update_policy()).monitor_ns
-    proven_ns = min(
-        task.running_ns + (monitor_ns if task.attempt else min(monitor_ns, _MIN_UPTIME_NS))
-        for task in running
-    )
-    return all(map(has_only_started, running)) and draft.wait_until(proven_ns)
+    return are_unproven(draft, running, monitor_ns)
 
 
 def _stop_tasks_replaced_by_completed(draft: ServiceDraft) -> None:
@@ -354,7 +349,8 @@ def _replace_batch(
     if max_stops is not None:
         max_stops -= len(list_handovers(draft, draft.tasks))
     busy_count = progress.busy
-    capacity = policy.parallelism - progress.busy - progress.delayed
+    parallelism = 1 if _is_first_try(draft, slots, progress, policy) else policy.parallelism
+    capacity = parallelism - progress.busy - progress.delayed
     ordered = sorted(
         dirty_keys, key=lambda key: (_has_healthy_old_task(slots[key]), slot_order(key))
     )
@@ -378,6 +374,23 @@ def _replace_batch(
             is_replacement=bool(slot.dirty),
         )
     return True
+
+
+def _is_first_try(
+    draft: ServiceDraft,
+    slots: dict[SlotKey, _Slot],
+    progress: UpdateProgress,
+    policy: UpdateSettings,
+) -> bool:
+    """Return whether an update stops serving tasks for a spec that no task has run yet.
+
+    A parallelism of 0 is exempt: its users may need it because two versions cannot run together.
+    """
+    if policy.is_start_first or not policy.parallelism or not draft.view.guards_stop_first:
+        return False
+    is_untried = progress.updated == progress.busy + len(progress.failed)
+    is_serving = any(map(_has_healthy_old_task, slots.values())) or bool(draft.omitted.outdated)
+    return is_untried and is_serving and not has_rollback_status(draft.service)
 
 
 def _has_healthy_old_task(slot: _Slot) -> bool:

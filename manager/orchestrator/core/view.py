@@ -50,6 +50,10 @@ class ServiceView(Struct, frozen=True, kw_only=True):
                          updates are start-first unless the service sets an order.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     readiness_check:     how nodes check new tasks (readiness.py); None for no check.
+    guards_stop_first:   a stop-first update tries one task first, and keeps its baseline after the
+                         last old task has stopped.
+    working_versions:    if a task has failed after a rotation, maps each rotated secret or config
+                         to the version with which the service has worked (failed_rotations.py).
     pinned_task_ids:     the pending tasks whose data pins them to a draining node.
     needed_task_ids:     the tasks that a drain keeps for their clients (drain/core/clients.py).
     has_claims:          the service has volume claims, which pin its tasks to their nodes.
@@ -60,6 +64,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     is_exclusive_job:    its attempts must not overlap (exclusive_jobs.py).
     waits_for_attempt:   its tasks are held, because an earlier attempt may still run.
     waits_for_password:  its tasks keep their secrets until a database accepts its new password.
+    is_locked_out:       in a rollout, a database has replaced the password of a running task.
     moving_task_ids:     the members of a replication group that a volume move is about to stop.
     waits_only_for_group:
                          `unmet_dependencies` names only the members of a dissolving group.
@@ -91,6 +96,8 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     defaults_to_start_first: bool = False
     waits_for_ports: bool = False
     readiness_check: ReadinessCheck | None = None
+    guards_stop_first: bool = False
+    working_versions: Mapping[str, str] = field(default_factory=dict)
     pinned_task_ids: frozenset[str] = frozenset()
     needed_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False
@@ -101,6 +108,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     waits_for_attempt: bool = False
     waits_for_data: bool = False
     waits_for_password: bool = False
+    is_locked_out: bool = False
     moving_task_ids: frozenset[str] = frozenset()
     waits_only_for_group: bool = False
     omitted: OmittedSlots | None = None

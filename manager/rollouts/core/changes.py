@@ -29,7 +29,12 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.revisions import get_revision, record_revision, revisions_of
+from manager.state.queries.revisions import (
+    ABORT_AUTHOR,
+    get_revision,
+    record_revision,
+    revisions_of,
+)
 from manager.state.queries.rollouts import (
     active_rollout,
     describe,
@@ -219,7 +224,7 @@ def _end_rollout(
     stop_smoke_test(tx, rollout)
     if state is RolloutState.ABORTED:
         restored = replace(stable_service(tx, service, rollout), previous_spec=None)
-        record_revision(tx, service, restored, "aborted rollout")
+        record_revision(tx, service, restored, ABORT_AUTHOR)
         service = restored
         reason = "; ".join([reason, *describe_older_versions(tx, restored.spec.TaskTemplate)])
     _publish_update_status(tx, service, _save(tx, service, _mark_ended(tx, rollout, state, reason)))

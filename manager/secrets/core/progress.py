@@ -21,11 +21,16 @@ from manager.orchestrator.core.database_passwords import (
 )
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
+from manager.orchestrator.core.dirty import differs_beyond_versions, has_older_versions
+from manager.orchestrator.core.draft import task_order
+from manager.orchestrator.core.failed_rotations import has_failed
+from manager.orchestrator.core.readiness import get_baseline
 from manager.orchestrator.core.reload_progress import (
     get_reload_error,
     is_reloading,
     list_notified_ids,
 )
+from manager.orchestrator.core.update_progress import describe_failure
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core.lifecycle import is_healthy
@@ -38,7 +43,15 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_disk_fault, is_up
 from manager.state.queries.replication import find_wait_to_stop
-from manager.state.queries.rollouts import active_rollout, is_halted, stable_service
+from manager.state.queries.revisions import revisions_of
+from manager.state.queries.rollouts import (
+    active_rollout,
+    describe,
+    is_halted,
+    service_at_revision,
+    stable_service,
+)
+from manager.state.queries.secret_versions import get_current_since_ns
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
@@ -82,6 +95,10 @@ def _assess_service(
 ) -> ServiceRotation:
     tasks = [task for task in view.tasks.by(service=service.id) if _is_relevant(view, task)]
     state, message = _compute_state(view, service, tasks, other_ids, now_ns)
+    if state is RotationState.DONE and (abort := _find_abort(view, service, version_id)):
+        state, message = RotationState.ROLLED_BACK, abort
+    elif state is RotationState.ROLLED_BACK and active_rollout(view, service.id):
+        message = _describe_failed_try(view, service, version_id) or message
     previous = service.previous_spec if is_updating(service) else None
     has_outdated_tasks = any(not other_ids.isdisjoint(list_notified_ids(task)) for task in tasks)
     is_password = version_id in list_password_ids(service.spec.TaskTemplate, service.spec.Labels)
@@ -95,6 +112,38 @@ def _assess_service(
         IsRefused=_has_refused_password(tasks, other_ids),
         IsLockedOut=state in _FAILED_STATES and _has_locked_out_task(view, tasks, other_ids),
     )
+
+
+def _find_abort(view: View, service: Service, version_id: str) -> str:
+    """Describe the abort of a rollout whose canary tasks were just trying a version; else ""."""
+    rollout = view.rollouts.get(service.id)
+    if rollout is None or rollout.state is not RolloutState.ABORTED:
+        return ""
+    version = view.secrets.get(version_id) or view.configs.require(version_id)
+    revision = next((r for r in revisions_of(view, service.id) if r.number == rollout.canary), None)
+    if revision is None or rollout.since_ns < get_current_since_ns(version):
+        return ""
+    canary = service_at_revision(service, revision)
+    if not differs_beyond_versions(canary.spec, service.spec):
+        return ""
+    tasks = [t for t in view.tasks.by(service=service.id) if t.meta.created_ns < rollout.since_ns]
+    has_tried = any(
+        task.spec_version == canary.spec_version and references_any(task.spec, {version_id})
+        for task in tasks
+    )
+    was_unfinished = any(
+        has_older_versions(canary, task) and not 0 < task.ended_ns < rollout.since_ns
+        for task in tasks
+    )
+    return describe(rollout) if has_tried and was_unfinished else ""
+
+
+def _describe_failed_try(view: View, service: Service, version_id: str) -> str:
+    tasks = view.tasks.by(service=service.id)
+    failed = [t for t in tasks if has_failed(t) and references_any(t.spec, {version_id})]
+    if not failed:
+        return ""
+    return f"rotation rolled back {describe_failure(max(failed, key=task_order))}"
 
 
 def _has_locked_out_task(view: View, tasks: list[Task], other_ids: set[str]) -> bool:
@@ -116,7 +165,10 @@ def _compute_state(
     is_paused = is_update_paused(service)
     idle_ns = now_ns - _get_last_progress_ns(service, tasks)
     if references_any(service.spec.TaskTemplate, other_ids):
-        if is_updating(service) and not is_paused and idle_ns < NO_PROGRESS_TIMEOUT_NS:
+        is_returning = is_updating(service) and not is_paused
+        if rollout is not None:  # it continues, and only the tasks with this version go back
+            is_returning = not all(_is_back(task, other_ids) for task in tasks)
+        if is_returning and idle_ns < NO_PROGRESS_TIMEOUT_NS:
             return RotationState.ROLLING_BACK, message
         return RotationState.ROLLED_BACK, message or "the service uses another version"
     if rollout is not None and references_any(
@@ -149,6 +201,10 @@ def _compute_state(
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
     awaited = (task for task in tasks if not _is_ready(service, task, other_ids, now_ns))
     return state, "; ".join(filter(None, (summary, reason, _describe_disk_fault(view, awaited))))
+
+
+def _is_back(task: Task, other_ids: set[str]) -> bool:
+    return is_healthy(task) and not is_reloading(task) and references_any(task.spec, other_ids)
 
 
 def _describe_disk_fault(view: View, tasks: Iterable[Task]) -> str:
@@ -205,12 +261,19 @@ def _get_last_progress_ns(service: Service, tasks: list[Task]) -> int:
 
 def _find_stall(view: View, service: Service, tasks: list[Task]) -> tuple[str, int]:
     """Return why a service makes no progress, and how long its rotation may wait for it."""
+    for task in filter(_is_being_compared, tasks):  # its node ends the wait, with a verdict
+        return task.status.Err, NO_PROGRESS_TIMEOUT_NS
     if reason := _find_task_obstacle(view, service, tasks):
         return reason, BLOCKED_TIMEOUT_NS
     reason = get_blocked_reason(service.update_status)
     if wait := find_wait_to_stop(service):  # a member with much data starts slowly
         return wait.reason if wait.is_stuck else reason, NO_PROGRESS_TIMEOUT_NS
     return reason, BLOCKED_TIMEOUT_NS if reason else NO_PROGRESS_TIMEOUT_NS
+
+
+def _is_being_compared(task: Task) -> bool:
+    is_first_start = task.status.State is TaskState.STARTING and not task.attempt
+    return is_first_start and get_baseline(task) is not None
 
 
 def _find_task_obstacle(view: View, service: Service, tasks: list[Task]) -> str:

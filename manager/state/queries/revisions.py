@@ -13,6 +13,8 @@ from manager.state.objects.task import Task
 from skep.api.labels.tasks import has_same_tasks
 
 MAX_REVISIONS: Final = 10
+ROLLBACK_AUTHOR: Final = "failed update"
+ABORT_AUTHOR: Final = "aborted rollout"
 
 
 def revisions_of(view: View | Transaction, service_id: str) -> list[Revision]:

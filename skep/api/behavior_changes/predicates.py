@@ -66,8 +66,19 @@ def has_rollouts_in_stack(spec: ServiceSpec) -> bool:
 
 def rotates_by_rollout(spec: ServiceSpec) -> bool:
     """Return whether a new version of a secret or config starts a rollout of a service."""
+    return has_rollouts(spec) and has_secrets_or_configs(spec)
+
+
+def has_secrets_or_configs(spec: ServiceSpec) -> bool:
+    """Return whether a rotation can update a service."""
     container = get_container(spec)
-    return has_rollouts(spec) and bool(container.Secrets or container.Configs)
+    return bool(container.Secrets or container.Configs)
+
+
+def may_stop_first(spec: ServiceSpec) -> bool:
+    """Return whether a service has a port or a route, and does not ask for start-first updates."""
+    is_start_first = spec.UpdateConfig and spec.UpdateConfig.Order == UpdateOrder.START_FIRST
+    return not is_start_first and (bool(list_ports(spec)) or is_behind_gateway(spec))
 
 
 def has_default_comparisons(spec: ServiceSpec) -> bool:

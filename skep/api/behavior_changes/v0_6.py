@@ -31,3 +31,23 @@ MONITORED_DELAYS: Final = _gated(
     "monitors each task, also the last, until the delay has passed, as Docker does",
     affects=services(predicates.has_delay_beyond_monitor),
 )
+FAILED_ROTATIONS: Final = _gated(
+    "a rotation with which a service's task fails, unless the failure action is `continue`",
+    "pauses the update, and the command exits with 3",
+    "returns the service to the version that worked, and the command exits with 1",
+    affects=services(predicates.has_secrets_or_configs),
+)
+FIRST_TRIES: Final = _gated(
+    "a stop-first update of a service whose ports are checked",
+    "begins with a whole batch, and compares no task once the last old task has stopped",
+    "begins with one task unless its parallelism is 0, and still compares with the stopped task",
+    affects=services(predicates.may_stop_first),
+)
+ROTATIONS_IN_ROLLOUTS: Final = BehaviorChange(
+    "a rotation during a rollout of another change",
+    "replaces the old version's tasks unchecked, and succeeds even if the rollout fails with it",
+    "compares each new task with the tasks that it replaces, and fails with the rollout",
+    affects=services(predicates.rotates_by_rollout),
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)

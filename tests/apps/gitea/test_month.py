@@ -6,7 +6,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from tests.apps.application import ADMIN_PASSWORD, Application
-from tests.apps.faults import WRONG_SECRET_STAYS
 from tests.apps.runner import MonthTests
 from tests.apps.site import encode_login, encode_upload
 
@@ -19,7 +18,6 @@ class Gitea(Application):
     secrets = {"internal_token": "first-internal-token", "signing_key": _KEY.decode()}
     new_secret = ("internal_token", "second-internal-token")
     wrong_secret = ("signing_key", "not a key")
-    faults = {"wrong_secret": (WRONG_SECRET_STAYS,)}
 
     def set_up(self, site, project):
         project.execute(

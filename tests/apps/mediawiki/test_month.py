@@ -1,7 +1,7 @@
 """MediaWiki. It has a job runner, forces HTTPS, and its migration breaks the older version."""
 
 from tests.apps.application import Application
-from tests.apps.faults import CANARY_ROTATION_IS_NOT_COMPARED, PASSWORD_WARNINGS
+from tests.apps.faults import PASSWORD_WARNINGS
 from tests.apps.runner import MonthTests
 
 _PAGES = "/rest.php/v1/page"
@@ -19,7 +19,7 @@ class MediaWiki(Application):
     new_secret = ("secret_key", "second-secret-key")
     wrong_secret = ("db_user", "mistyped")
     reads_newer_schema = False
-    faults = PASSWORD_WARNINGS | {"wrong_secret_in_canary": (CANARY_ROTATION_IS_NOT_COMPARED,)}
+    faults = PASSWORD_WARNINGS
 
     def set_up(self, site, _project):
         """Write a first page; the job `migrate` has installed the wiki."""

@@ -3,7 +3,6 @@
 import json
 
 from tests.apps.application import ADMIN_PASSWORD, Application
-from tests.apps.faults import WRONG_SECRET_STAYS
 from tests.apps.runner import MonthTests
 from tests.apps.site import encode_upload
 
@@ -15,7 +14,6 @@ class PocketBase(Application):
     secrets = {"admin_password": ADMIN_PASSWORD, "encryption_key": "k" * 32}
     new_secret = ("admin_password", "second-password-of-the-admin")
     wrong_secret = ("encryption_key", "w" * 32)
-    faults = {"wrong_secret": (WRONG_SECRET_STAYS,)}
 
     def set_up(self, site, _project):
         admin = {"identity": "admin@example.com", "password": ADMIN_PASSWORD}

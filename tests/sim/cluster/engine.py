@@ -3,6 +3,8 @@
 An image's name and a container's arguments choose its behaviour: `missing` cannot be pulled,
 `crashing` fails after a second, `sleep N` ends with 0, and any other container runs until it stops.
 The variables EXITS_AFTER and EXIT_CODE end it too; probes.py lists the variables for its ports.
+With the variable NEEDS_SECRET, a secret that begins with `fatal` ends it, and one that begins with
+`wrong` makes it answer with 500.
 """
 
 from __future__ import annotations
@@ -31,6 +33,7 @@ from tests.sim.cluster.scheduler import Process
 from tests.stateful.data.steps import Files
 
 MISSING, CRASHING = "missing", "crashing"
+FATAL, WRONG = b"fatal", b"wrong"
 _MAX_PULL_S, _MAX_START_S, _MAX_STOP_S = 3.0, 0.3, 1.0
 _CRASH_S, _HEALTHY_S = 1.0, 2.0
 _UNKNOWN_EXIT_CODE = 255
@@ -91,10 +94,17 @@ class Container:
 class SimulatedEngine:
     """Implements `Executor`. A container's id is its name.
 
-    on_change:  is given each container that has started or ended.
+    on_change:   is given each container that has started or ended.
+    read_files:  returns the content of a task's secrets and configs.
     """
 
-    def __init__(self, kernel: Process, disk: Disk, on_change: Callable[[Container], None]) -> None:
+    def __init__(
+        self,
+        kernel: Process,
+        disk: Disk,
+        on_change: Callable[[Container], None],
+        read_files: Callable[[str], bytes],
+    ) -> None:
         self.containers: dict[str, Container] = {}
         self.volumes: dict[str, Files] = {}
         self.images: set[str] = set()
@@ -103,10 +113,20 @@ class SimulatedEngine:
         self._kernel = kernel
         self._disk = disk
         self._on_change = on_change
+        self._read_files = read_files
         self._changed = Notifier()
 
     def list_running(self) -> list[Container]:
         return [container for container in self.containers.values() if container.is_running]
+
+    def read_secret(self, container: Container) -> bytes:
+        """Return the secret that a container needs; b"" if it needs none."""
+        return self._read_files(container.task_id) if "NEEDS_SECRET" in container.variables else b""
+
+    def get_status(self, container: Container) -> str:
+        """Return the status of a container's responses."""
+        is_wrong = self.read_secret(container).startswith((WRONG, FATAL))
+        return "500" if is_wrong else container.variables.get("STATUS", "200")
 
     def list_volumes(self) -> list[ReportedVolume]:
         return [
@@ -212,7 +232,7 @@ class SimulatedEngine:
         if lifetime_s := container.variables.get("EXITS_AFTER"):
             code = int(container.variables.get("EXIT_CODE", 1))
             self._kernel.call_later(float(lifetime_s), self.end, container, code)
-        elif container.image.startswith(CRASHING):
+        elif container.image.startswith(CRASHING) or self.read_secret(container).startswith(FATAL):
             self._kernel.call_later(_CRASH_S, self.end, container, 1)
         elif request.Cmd and request.Cmd[0] == "sleep":
             self._kernel.call_later(float(request.Cmd[1]), self.end, container, 0)

@@ -53,7 +53,9 @@ class Machine:
         self.groups = world.groups
         self.log_files = SimulatedLogFiles(self.disk)
         self.task_records = SimulatedTaskRecords(self.disk)
-        self.engine = SimulatedEngine(world.kernel, self.disk, self._on_container_change)
+        self.engine = SimulatedEngine(
+            world.kernel, self.disk, self._on_container_change, self._read_files
+        )
         self.on_container_change: Callable[[Machine, Container], None] = lambda *_: None
         self.on_failure: Callable[[Machine, str], None] = lambda *_: None
         self.wireguard = FakeWireGuardDevice()
@@ -172,6 +174,9 @@ class Machine:
         self.credential_files = FakeCredentialFiles()
         shutil.rmtree(self.exec_root, ignore_errors=True)
         self.exec_root.mkdir(parents=True)
+
+    def _read_files(self, task_id: str) -> bytes:
+        return b"".join(file.content for file in self.task_files.placed.get(task_id, ()))
 
     def _on_container_change(self, container: Container) -> None:
         event = "runs" if container.is_running else f"ended with {container.exit.code}"

@@ -60,7 +60,7 @@ class SimulatedProbes:
         if get_wait_s(container, "RESETS_FOR"):
             return b""
         await asyncio.sleep(get_wait_s(container, "LOADS_AFTER"))
-        status = container.variables.get("STATUS", "200")
+        status = self._engine.get_status(container)
         return f"HTTP/1.1 {status}".encode() if container.is_running else b""
 
     def _get(self, container_id: str) -> Container:

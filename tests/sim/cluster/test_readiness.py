@@ -7,7 +7,6 @@ import pytest
 
 from skep.api.types.readiness import TcpListener
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
-from tests.apps.faults import CANARY_ROTATION_IS_NOT_COMPARED
 from tests.sim.cluster import faults
 from tests.sim.cluster.engine import CRASHING
 from tests.sim.cluster.harness import simulated
@@ -23,7 +22,9 @@ DATABASE = {
 CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "50:5s,100"}
 
 
-def build_service(name="web", ports=(8000,), replicas=1, labels=(), order="", container=(), **env):
+def build_service(
+    name="web", ports=(8000,), replicas=1, labels=(), order="", parallelism=1, container=(), **env
+):
     variables = [f"{key}={value}" for key, value in ({"BIND": "0.0.0.0:8000"} | env).items()]
     published = [{"TargetPort": p, "PublishedPort": n} for n, p in enumerate(ports, PUBLISHED)]
     return {
@@ -32,13 +33,17 @@ def build_service(name="web", ports=(8000,), replicas=1, labels=(), order="", co
         "Mode": {"Replicated": {"Replicas": replicas}},
         "TaskTemplate": {"ContainerSpec": {"Image": "app:1", "Env": variables, **dict(container)}},
         "EndpointSpec": {"Ports": published},
-        "UpdateConfig": {"Parallelism": 1, "Order": order},
+        "UpdateConfig": {"Parallelism": parallelism, "Order": order},
     }
 
 
-async def deploy(cluster, *others, defaults="0.5.0", **web):
+async def deploy(cluster, *others, defaults="0.5.0", external=(), **web):
     """Deploy the stack, and return the reason of its failure, or ""."""
-    spec = {"Name": "site", "Services": [build_service(**web), *others]}
+    spec = {
+        "Name": "site",
+        "Services": [build_service(**web), *others],
+        "ExternalSecrets": external,
+    }
     body = {"Spec": spec, "Defaults": defaults, "Deadline": 100 * 10**9}
     await cluster.request("POST", "/stacks/site/deploy", body)
     while True:
@@ -54,10 +59,10 @@ def is_served(cluster):
     service = cluster.leader.plane.find_service(PUBLISHED)
     answering = {
         container.task_id
-        for _, container in cluster.list_running()
+        for machine, container in cluster.list_running()
         if TcpListener("0.0.0.0", service.ports[0].TargetPort) in list_listeners(container)
         and not get_wait_s(container, "LOADS_AFTER")
-        and "STATUS" not in container.variables
+        and machine.engine.get_status(container) == "200"
     }
     return set() < cluster.leader.plane.list_targets(PUBLISHED) <= answering
 
@@ -411,28 +416,3 @@ async def test_first_deploy_waits_for_a_slow_start(cluster):
     await deploy(cluster, labels={"skep.http.port": "8000"}, OPENS_AFTER=50)
 
     assert is_served(cluster)
-
-
-@pytest.mark.slow
-@pytest.mark.xfail(reason=CANARY_ROTATION_IS_NOT_COMPARED.cause, raises=AssertionError, strict=True)
-@simulated(managers=1)
-async def test_rotation_during_a_canary_waits_for_a_slow_start(cluster):
-    secret = await cluster.request("POST", "/secrets/create", {"Name": "key", "Data": b"1"})
-    file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o400}
-    container = {"Secrets": [{"SecretID": secret["ID"], "SecretName": "key", "File": file}]}
-    labels = CANARY | {"skep.rollout.steps": "50:pause,100"}
-    web = {"labels": labels, "container": container, "OPENS_AFTER": 50}
-    await deploy(cluster, **web)
-    await asyncio.sleep(30)
-    deploying = asyncio.create_task(deploy(cluster, **web, VERSION=2))
-    await asyncio.sleep(70)
-
-    async with without_outage(cluster):
-        rollout = await cluster.request("GET", "/services/site_web/rollout")
-        await cluster.request("POST", "/secrets/key/rotate", {"Data": b"2"})
-        await asyncio.sleep(150)
-        rotation = await cluster.request("GET", "/secrets/key/rotation")
-        deploying.cancel()
-        states = rollout["State"], rotation["Services"][0]["State"]
-        if states != ("paused", "done"):  # not an assertion, which counts as the expected failure
-            pytest.fail(f"the canary and the rotation are {states}")

@@ -388,7 +388,7 @@ async def test_failed_reload_during_a_canary_stops_its_side(web: Harness) -> Non
     await wait_for_pause(web.cluster, web.service_id)
     web.hold_reloads()
     await rotate(web.cluster, b"bad")
-    await web.cluster.settle(lambda: sum(web.numbers) == 2)
+    await web.cluster.settle(lambda: sum(web.numbers) == 1)
     for agent in web.cluster.agents.values():
         agent.outcome = lambda task: (
             TaskState.FAILED

@@ -14,6 +14,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.create import create_service
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.contents import Cause
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from tests.stateful.generated import build_spec, deploy, with_secret
@@ -102,10 +103,15 @@ def test_removed_schedule_or_secret_ends_the_renewals(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(
-    ("failure_action", "obstacle"),
-    [("rollback", "uses an older version"), ("pause", "has not completed the last rotation")],
+    ("level", "failure_action", "obstacle"),
+    [
+        ("0.6.0", "rollback", "uses an older version"),
+        ("0.6.0", "pause", "uses an older version"),
+        ("0.5.0", "pause", "has not completed the last rotation"),
+    ],
 )
-def test_renewal_waits_after_a_failed_rotation_and_says_so(shop, failure_action, obstacle) -> None:
+def test_renewal_waits_after_a_failed_rotation_and_says_so(shop, level, failure_action, obstacle):
+    shop.set_level(CompatibilityLevel(level))
     update = UpdateConfig(Parallelism=1, FailureAction=failure_action, Monitor=5 * 10**9)
     _run_user(shop, spec(replicas(1), "app", update=update))
     shop.crashing_images.add("app")

@@ -1,0 +1,146 @@
+"""A rotation is compared with the tasks that it replaces, and every way back is immediate."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.test_readiness import deploy, is_served, without_outage
+
+GATE = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
+BLUE_GREEN = {"skep.rollout.strategy": "blue-green", "skep.rollout.steps": "100"}
+
+
+async def install(cluster, **options):
+    """Deploy a site that needs the secret `key`; return the arguments of its next deploy."""
+    await cluster.request("POST", "/secrets/create", {"Name": "key", "Data": b"first"})
+    file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o400}
+    container = {"Secrets": [{"SecretName": "key", "File": file}]}
+    web = {"container": container, "NEEDS_SECRET": 1, "replicas": 2, "external": ["key"]} | options
+    assert await deploy(cluster, **web) == ""
+    await asyncio.sleep(30)
+    return web
+
+
+async def start_rollout(cluster, web, **changes):
+    """Deploy another release until it waits; return the running deploy."""
+    deploying = asyncio.create_task(deploy(cluster, **web | changes, VERSION=2))
+    await asyncio.sleep(70)
+    assert (await read_rollout(cluster))["State"] in ("paused", "baking")
+    return deploying
+
+
+async def read_rollout(cluster):
+    return await cluster.request("GET", "/services/site_web/rollout")
+
+
+async def wait_for_rotation(cluster):
+    """Wait as the command does; return the state and the message."""
+    while True:
+        (web,) = (await cluster.request("GET", "/secrets/key/rotation"))["Services"]
+        if web["State"] not in ("updating", "rolling back"):
+            return web["State"], web["Message"]
+        await asyncio.sleep(0.5)
+
+
+async def rotate(cluster, value, **fields):
+    await cluster.request("POST", "/secrets/key/rotate", {"Data": value, **fields})
+    return await wait_for_rotation(cluster)
+
+
+async def roll_back(cluster, **fields):
+    await cluster.request("POST", "/secrets/key/rollback", fields)
+    return await wait_for_rotation(cluster)
+
+
+def list_values(cluster):
+    return sorted(machine.engine.read_secret(c) for machine, c in cluster.list_running())
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(
+    ("labels", "value", "cause"),
+    [(GATE, b"wrong", "status 500"), (GATE, b"fatal", "exit"), (BLUE_GREEN, b"wrong", "500")],
+)
+@simulated(managers=1)
+async def test_wrong_secret_spares_a_rollout_and_its_tasks(cluster, labels, value, cause):
+    web = await install(cluster, labels=labels, OPENS_AFTER=2)
+    deploying = await start_rollout(cluster, web)
+    tasks, rollout = cluster.list_running(), await read_rollout(cluster)
+
+    async with without_outage(cluster):
+        state, message = await rotate(cluster, value)
+        await asyncio.sleep(60)
+
+    assert (state, cluster.list_running()) == ("rolled back", tasks)
+    assert cause in message
+    assert (await read_rollout(cluster))["State"] == rollout["State"]
+    if labels is GATE:
+        await cluster.request("POST", "/services/site_web/rollout/promote")
+        await asyncio.sleep(20)
+    await cluster.request("POST", "/services/site_web/rollout/complete")
+    assert await deploying == ""
+    await asyncio.sleep(15)
+    assert list_values(cluster) == [b"first"] * 2
+
+
+@pytest.mark.slow
+@simulated(managers=1)
+async def test_rotation_during_a_canary_waits_for_a_slow_start(cluster):
+    web = await install(cluster, labels=GATE, OPENS_AFTER=50, replicas=1)
+    deploying = await start_rollout(cluster, web)
+
+    async with without_outage(cluster):
+        state, _ = await rotate(cluster, b"second")
+
+    assert (state, list_values(cluster)) == ("done", [b"second"] * 2)
+    deploying.cancel()
+
+
+@pytest.mark.slow
+@simulated(managers=1)
+async def test_rotation_fails_if_it_aborts_a_canary(cluster):
+    web = await install(cluster, labels=GATE)
+    needs_none = {key: value for key, value in web.items() if key != "NEEDS_SECRET"}
+    assert await deploy(cluster, **needs_none | {"labels": {}}) == ""
+    deploying = await start_rollout(cluster, web)
+
+    async with without_outage(cluster):
+        state, message = await rotate(cluster, b"wrong")
+        reason = await deploying
+
+    assert state == "rolled back"
+    assert "status 500" in message
+    assert "status 500" in reason
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("value", [b"wrong", b"fatal"])
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+@simulated(managers=1)
+async def test_failed_rotation_brings_the_working_value_back(cluster, order, value):
+    await install(cluster, order=order, replicas=1)
+
+    state, _ = await rotate(cluster, value)
+
+    assert (state, list_values(cluster), is_served(cluster)) == ("rolled back", [b"first"], True)
+    assert (await roll_back(cluster))[0] == "done"
+
+
+@simulated(managers=1)
+async def test_second_wrong_value_is_compared_with_the_task_that_has_stopped(cluster):
+    await install(cluster, order="stop-first", replicas=1)
+    await cluster.request("POST", "/secrets/key/rotate", {"Data": b"wrong"})
+    await asyncio.sleep(15)
+
+    state, _ = await rotate(cluster, b"wrong again")
+
+    assert (state, list_values(cluster)) == ("rolled back", [b"first"])
+
+
+@simulated(managers=1)
+async def test_stop_first_batch_waits_for_its_first_task(cluster):
+    web = await install(cluster, order="stop-first", parallelism=2)
+
+    async with without_outage(cluster):
+        assert "status 500" in await deploy(cluster, **web, STATUS=500)
