@@ -28,7 +28,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     message:     the current figures. It has no program output, and names no other service.
     task_id:     the task with the most affected requests; "" if they reached no task.
     slow_ms:     for `SLOW_RESPONSES`, the latency above which a response counts as slow.
-    has_grpc_errors:  for `ERROR_RATE`, some failed requests have a status below 500.
+    has_errors_below_500:  for `ERROR_RATE`, some failed requests have a status below 500.
     """
 
     reason: str
@@ -40,7 +40,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     last_ns: int = 0
     recovered_ns: int = 0
     relapsed_ns: int = 0
-    has_grpc_errors: bool = False
+    has_errors_below_500: bool = False
 
 
 class TrafficVerdicts:

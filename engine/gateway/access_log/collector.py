@@ -6,7 +6,7 @@ import asyncio
 import socket
 import struct
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -16,10 +16,11 @@ import structlog
 from msgspec.structs import replace
 
 from engine.adapters.own_thread import run_in_new_thread
-from engine.gateway.access_log.core.records import LogRecord
+from engine.gateway.access_log.core.records import LogRecord, count_broken_responses
 from engine.gateway.access_log.core.sampling import Sampler
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.haproxy.access_log import COLLECTOR_ADDRESS
+from engine.gateway.core.haproxy.counting import BrokenResponse
 from engine.networks.adapters.netns import enter_network
 from skep.api.errors import Internal
 from skep.process.clock import Clock
@@ -40,11 +41,22 @@ _MAX_READ_BYTES: Final = 256 << 10
 
 
 class AccessLogCollector:
-    """Collects the lines of HAProxy's workers."""
+    """Collects the lines of HAProxy's workers.
 
-    def __init__(self, writer: AccessLogWriter, clock: Clock) -> None:
+    on_broken: receives the responses that tasks have broken off, unsampled and even without a log.
+    """
+
+    def __init__(
+        self,
+        writer: AccessLogWriter,
+        clock: Clock,
+        on_broken: Callable[[Counter[BrokenResponse]], Awaitable[None]],
+    ) -> None:
         self._writer = writer
         self._clock = clock
+        self._on_broken = on_broken
+        # The ring holds older lines, but the counts of traffic lack their requests.
+        self._started_us = clock.now_ns() // 1000
         self._sampler = Sampler()
         self._lock = asyncio.Lock()
         self._dropped: Counter[str] = Counter()
@@ -109,15 +121,24 @@ class AccessLogCollector:
                 await self._store(buffer)
 
     async def _store(self, buffer: bytearray) -> None:
-        """Remove the complete lines from the buffer, and write their records."""
+        """Remove the complete lines from the buffer, and count and write their requests."""
         async with self._lock:
             data = bytes(buffer[: buffer.rfind(b"\n") + 1])
             del buffer[: len(data)]
-            if data and self._writer.is_enabled:
-                await finish_in_thread(self._write, data, self._clock.now_ns() // 1000)
+            if not data:
+                return
+            now_us = self._clock.now_ns() // 1000
+            if broken := await finish_in_thread(self._process, data, now_us):
+                await self._on_broken(broken)
 
-    def _write(self, data: bytes, now_us: int) -> None:
-        records, lost = self._sampler.select(data.split(b"\n")[:-1])
+    def _process(self, data: bytes, now_us: int) -> Counter[BrokenResponse]:
+        lines = data.split(b"\n")[:-1]
+        if self._writer.is_enabled:
+            self._write(lines, now_us)
+        return count_broken_responses(lines, self._started_us)
+
+    def _write(self, lines: list[bytes], now_us: int) -> None:
+        records, lost = self._sampler.select(lines)
         if lost:
             loss = f"{lost:,} requests are missing from its log: the daemon was away or too slow"
             records.insert(0, LogRecord(records[0].time_us if records else now_us, loss=loss))

@@ -18,7 +18,9 @@ import structlog
 
 from engine.gateway.access_log.collector import AccessLogCollector
 from engine.gateway.access_log.writer import AccessLogWriter
+from engine.gateway.core.haproxy.backends import parse_task_id
 from engine.gateway.core.haproxy.config import CHROOT, render_static_files
+from engine.gateway.core.haproxy.counting import BrokenResponse
 from engine.gateway.core.haproxy.counts import (
     SHOW_TABLES,
     parse_counts,
@@ -68,7 +70,7 @@ class HaProxy:
         self._watcher: asyncio.Task[None] | None = None
         self._prober = Prober(clock, self._apply_probe_result)
         self._dead_connections = DeadConnectionReaper(clock, lambda: self._worker)
-        self._collector = AccessLogCollector(access_log, clock)
+        self._collector = AccessLogCollector(access_log, clock, self._count_broken_responses)
         self._traffic = TrafficReader(self._api, clock, self._collector.record_dropped)
         self._prune_at_s = 0.0
         self._reset()
@@ -306,6 +308,20 @@ class HaProxy:
         slots = [self._pool[number] for number in self._dirty_slots]
         await finish_in_thread(files.write_slots, self._directory, slots)
         self._dirty_slots.clear()
+
+    async def _count_broken_responses(self, counts: Mapping[BrokenResponse, int]) -> None:
+        """Count broken responses as errors, unless their tasks have left the routes to stop."""
+        routes = (slot.route for slot in self._pool if slot.route is not None)
+        task_ids = {id_ for r in routes if r.http.counts_broken_responses for id_ in r.tasks}
+        errors = {
+            response.row: count
+            for response, count in counts.items()
+            if parse_task_id(response.server) in task_ids
+        }
+        if errors:
+            async with self._lock:
+                with contextlib.suppress(OSError):  # a worker that has died has lost all counts
+                    await self._traffic.add_errors(errors)
 
     async def _clear_stale_counts(self, worker: HaProxyWorker) -> None:
         self._prune_at_s = self._clock.now_s() + _PRUNE_INTERVAL_S

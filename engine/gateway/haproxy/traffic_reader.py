@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from engine.gateway.core.haproxy.counting import TAKE_UNANSWERED
-from engine.gateway.core.haproxy.counts import list_finished_rows
+from engine.gateway.core.haproxy.counts import TableRow, list_finished_rows
 from engine.gateway.core.haproxy.state import DesiredState
-from engine.gateway.core.haproxy.traffic import TrafficMeter, build_show_commands
+from engine.gateway.core.haproxy.traffic import TrafficMeter, build_add_command, build_show_commands
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import HaProxyWorker
 from skep.api.types.traffic import TaskTraffic
@@ -64,6 +64,17 @@ class TrafficReader:
         elif dropped:
             self._on_dropped(dropped)
         return tables
+
+    async def add_errors(self, errors: Mapping[TableRow, int]) -> None:
+        """Add errors to rows that only the daemon writes. In HAProxy, they outlive the daemon."""
+        now_s = self._clock.now_ns() // SECOND_NS
+        rows = await self._api.run([f"show table {row.table} key {row.key}" for row in errors])
+        await self._api.run(
+            [
+                build_add_command(row, response, count, now_s)
+                for (row, count), response in zip(errors.items(), rows, strict=True)
+            ]
+        )
 
     def take(self) -> tuple[TaskTraffic, ...]:
         """Return the requests that were read since the previous call."""

@@ -19,6 +19,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout
 from skep.api.behavior_changes.v0_4 import HTTP_RETRIES
+from skep.api.behavior_changes.v0_6 import BROKEN_RESPONSES
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.http import http_settings
 from skep.api.types.gateway import HttpRoute, Split
@@ -56,6 +57,7 @@ def build_route(
         is_counted=policy is not None and bool(policy.requests_per_s),
         waits_for_task=policy is not None and policy.wakes_on_request,
         repeats_requests=repeats_requests,
+        counts_broken_responses=not is_change_disabled(view, BROKEN_RESPONSES),
     )
     if is_ingress or has_hosts:  # other routes serve only containers, which options do not affect
         route = replace(route, options=build_options(view, service.spec.Labels))

@@ -25,7 +25,7 @@ from manager.monitoring.anomalies.core.judge import (
 )
 from manager.monitoring.anomalies.core.messages import describe_errors, describe_latency
 from manager.reporting.history import COARSE_STEP_S, FINE_STEP_S, sum_counters
-from manager.reporting.traffic_series import build_count, unpack_count
+from manager.reporting.traffic_series import build_count, list_counters
 from manager.reporting.traffic_store import STEP_S, TrafficStore
 from manager.reporting.traffic_verdicts import (
     ERROR_RATE,
@@ -34,7 +34,7 @@ from manager.reporting.traffic_verdicts import (
     TrafficVerdicts,
 )
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.gateway import StatusClass
+from skep.api.types.gateway import RequestCount, StatusClass
 from skep.api.types.overview import FindingLevel as Level
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice, iter_batches
@@ -59,7 +59,7 @@ class _Suspicion:
     started_ns: int
     attribution: Attribution = field(default_factory=Attribution)
     next_attribution_s: float = -inf
-    has_grpc_errors: bool = False
+    has_errors_below_500: bool = False
 
     def to_store_ns(self, time_s: float) -> int:
         """Convert a time of the burst to the store's clock."""
@@ -68,12 +68,24 @@ class _Suspicion:
 
 @dataclass(slots=True)
 class _JudgedService:
-    """A service's judge, the packed total that it has seen, and its suspicions by reason."""
+    """A service's judge, the packed total that it has seen, and its suspicions by reason.
+
+    late_errors: errors that were reported after their requests, and wait for the next requests.
+    """
 
     judge: ServiceJudge
     total: int = 0
+    late_errors: int = 0
     is_known: tuple[bool, bool] = (False, False)
     suspicions: dict[str, _Suspicion] = field(default_factory=dict)
+
+    def take_increase(self, total: int) -> RequestCount:
+        """Return the requests since the previous total, with at most one error for each."""
+        requests, errors, *others = list_counters(max(total - self.total, 0))
+        errors += self.late_errors
+        count = build_count([requests, errors, *others])
+        self.total, self.late_errors = total, errors - count.errors
+        return count
 
 
 class AnomalyLoop:
@@ -112,8 +124,7 @@ class AnomalyLoop:
                 service = self._services[service_id] = _JudgedService(judge)
             judge = service.judge
             if total != service.total:
-                count, service.total = unpack_count(max(total - service.total, 0)), total
-                judge.add(count, now_s)
+                judge.add(service.take_increase(total), now_s)
                 self._verdicts.last_request_ns[service_id] = now_ns
             is_known = judge.errors.detector.is_known, judge.latency.detector.is_known
             if judge.is_busy or is_known != service.is_known:
@@ -190,7 +201,7 @@ class AnomalyLoop:
                 count = self._traffic.sum_task(task.id, since_s)
                 rows.append(TaskHits(task, *judge.count_hits(count)))
                 if count.errors > count.count_status(StatusClass.SERVER_ERROR):
-                    suspicion.has_grpc_errors = True
+                    suspicion.has_errors_below_500 = True
         attribution = attribute_hits(self._store.view(), rows)
         if attribution.task_id:  # a quiet service may have had no request in the window
             suspicion.attribution = attribution
@@ -234,5 +245,5 @@ def _describe(
         message=message,
         task_id=suspicion.attribution.task_id,
         slow_ms=slow_ms,
-        has_grpc_errors=suspicion.has_grpc_errors,
+        has_errors_below_500=suspicion.has_errors_below_500,
     )

@@ -51,3 +51,9 @@ ROTATIONS_IN_ROLLOUTS: Final = BehaviorChange(
     is_gated=False,
     level=CompatibilityLevel.V0_6,
 )
+BROKEN_RESPONSES: Final = _gated(
+    "a response that its task breaks off after a 2xx status",
+    "counts as a success",
+    "counts as an error, which can abort a rollout or roll a release back",
+    affects=services(predicates.is_behind_gateway),
+)

@@ -147,6 +147,8 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     waits_for_task:  requests wait while there is no target, since the service scales to zero.
     repeats_requests: retry an idempotent request on another task if the connection to the first
                      task is lost. Nodes running release 0.3.0 never retry.
+    counts_broken_responses: a response that its task breaks off is an error. Nodes older than
+                     0.6.0 judge it by its headers.
     """
 
     port: int
@@ -164,6 +166,7 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     allows_plain_http: bool = False
     listener: ListenerSettings = ListenerSettings()
     options: HttpOptions = NO_OPTIONS
+    counts_broken_responses: bool = False
 
 
 class StatusClass(IntEnum):
@@ -181,7 +184,8 @@ class RequestCount(Struct, frozen=True, gc=False):
     """Request and error counts, with a histogram of response latencies.
 
     A request has failed if its status is 5xx, its gRPC status is a server error, or its task did
-    not respond. Latency is the time until the response headers arrive; omitted buckets are 0.
+    not respond or broke off the response. Such an error may be reported later than its request.
+    Latency is the time until the response headers arrive; omitted buckets are 0.
     abandoned: requests whose clients disconnected before the response; not part of `requests`.
     statuses:  the tasks' responses by `StatusClass`; nodes older than 0.4.0 leave it empty.
     """

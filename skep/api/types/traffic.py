@@ -47,7 +47,7 @@ class TrafficReport(Struct, frozen=True, kw_only=True):
 class TrafficStats(Struct, frozen=True, kw_only=True):
     """The requests of the last `WindowSeconds`.
 
-    Errors:   requests with the status 5xx or a gRPC server error, or without a response.
+    Errors:   requests with the status 5xx or a gRPC server error, or without a whole response.
     Abandoned: further requests, whose clients gave up before the response.
     Latency…: the time until the response's headers; null without a response.
     """

@@ -6,12 +6,16 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
+from collections.abc import Iterable
 from http import HTTPStatus
 from typing import Final
 
 from msgspec import Struct
 
+from engine.gateway.core.haproxy.access_log import STREAM_MARK
 from engine.gateway.core.haproxy.backends import parse_task_id
+from engine.gateway.core.haproxy.counting import BrokenResponse
 from engine.gateway.core.reasons import REASONS, explain_connection_error, explain_termination
 from skep.api.types.traffic import GatewayLogEntry
 from skep.process.times import to_api_time
@@ -20,8 +24,8 @@ SLOW_MS: Final = 1000
 
 # A line that HAProxy has truncated lacks the last fields.
 _LINE: Final = re.compile(
-    r"(?P<service>[^ ,/]*)[^ ,]*,(?P<state>\S+),(?P<status>-?\d+) (?P<duration>-?\d+) "
-    r"(?P<time>\d+) (?P<size>\d+) \S+ (?P<client>\S+) (?P<server>\S+) (?P<reason>\S+) "
+    r"(?P<key>[^ ,]*),(?P<state>\S+),(?P<status>-?\d+) (?P<duration>-?\d+) (?P<time>\d+) "
+    r"(?P<size>\d+) (?P<marks>\S+) (?P<client>\S+) (?P<server>\S+) (?P<reason>\S+) "
     r"(?P<method>\S*)(?: (?:\{(?P<host>[^}|]*)[^}]*\}?)? ?(?P<path>.*))?"
 )
 _ESCAPED_BYTE: Final = re.compile(r"#([0-9A-F]{2})")
@@ -70,10 +74,10 @@ def parse_line(line: bytes, omitted: int = 0) -> LogRecord | None:
     """Return the record for one of HAProxy's lines; None if it is not such a line."""
     if (match := _LINE.fullmatch(line.decode("ascii", "backslashreplace"))) is None:
         return None
-    service_id, state, code, duration, time_us, size, client, server, reason, method, host, path = (
+    key, state, code, duration, time_us, size, _, client, server, reason, method, host, path = (
         match.groups("")
     )
-    status = max(int(code), 0)
+    service_id, status = key.partition("/")[0], max(int(code), 0)
     task_id = parse_task_id(server) if ":" in server else ""
     if state == "E":
         reason, path = explain_connection_error(path, status), ""
@@ -95,6 +99,24 @@ def parse_line(line: bytes, omitted: int = 0) -> LogRecord | None:
         is_refused=bool(reason) and reason not in _CLIENT_REASONS and not is_own_success,
         omitted=omitted,
     )
+
+
+def count_broken_responses(lines: Iterable[bytes], since_us: int) -> Counter[BrokenResponse]:
+    """Count the responses with a 2xx status that their tasks have broken off since a time.
+
+    A 5xx is an error already, and a task that refuses an upload may close without reading it.
+    """
+    counts: Counter[BrokenResponse] = Counter()
+    # This loop sees every request of the node, so it parses only those that a server has ended.
+    for line in (line for line in lines if b",S" in line):
+        match = _LINE.fullmatch(line.decode("ascii", "backslashreplace"))
+        if match is None or match["marks"].endswith(STREAM_MARK) or int(match["time"]) < since_us:
+            continue
+        status = int(match["status"])
+        reason = explain_termination(match["state"], status, has_task=True)
+        if reason == "task-broke-off" and HTTPStatus.OK <= status < HTTPStatus.MULTIPLE_CHOICES:
+            counts[BrokenResponse(match["server"], match["key"])] += 1
+    return counts
 
 
 def _clean(text: str) -> str:

@@ -3,7 +3,7 @@
 HAProxy writes each line into a ring in its memory, and forwards the ring to the daemon's socket.
 It never waits for the daemon: when the ring is full, it drops lines, and later says how many.
 
-    KEY,STATE,STATUS DURATION TIME BYTES COUNTERS CLIENT SERVER REASON METHOD {HOST} PATH
+    KEY,STATE,STATUS DURATION TIME BYTES COUNTERS/STREAM CLIENT SERVER REASON METHOD {HOST} PATH
 
 KEY starts with the service's id. STATE is HAProxy's termination state, or `E` if no request was
 parsed; PATH is then the connection's error. TIME is the request's end, in microseconds. The fields
@@ -23,6 +23,12 @@ COLLECTOR_ADDRESS: Final = ("127.0.0.1", FIRST_PORT - 1)
 
 It is not a Unix socket, because HAProxy 2.6 repeats a connection that fails at once in a busy loop.
 """
+STREAM_MARK: Final = "stream"
+"""The value of STREAM for an event stream or a gRPC call, whose cut end is no error.
+
+The client of an event stream reconnects. A gRPC call that its task ends before the client has the
+same termination state as one that breaks off.
+"""
 _MAX_LINE_BYTES: Final = 2048
 
 RING: Final = f"""\
@@ -39,8 +45,8 @@ server daemon {COLLECTOR_ADDRESS[0]}:{COLLECTOR_ADDRESS[1]}
 FRONTEND_SETTINGS: Final = rf"""
 log ring@access len {_MAX_LINE_BYTES} local0
 capture request header host len 255
-log-format '%[{REQUEST_KEY}],%ts,%ST %Ta %[date(0,us)] %B {COUNT_END} %[var(sess.client)] %s \
-    %[var(txn.reason)] %HM %hr %HPO'
+log-format '%[{REQUEST_KEY}],%ts,%ST %Ta %[date(0,us)] %B {COUNT_END}/%[var(txn.stream)] \
+    %[var(sess.client)] %s %[var(txn.reason)] %HM %hr %HPO'
 error-log-format '%[var(sess.route),map({ROUTES}),field(4,~)],E,%ST 0 %[date(0,us)] 0 - \
     %ci - - - {{}} %[fc_err_str]'
 """

@@ -12,14 +12,17 @@ reads all four.
 
 No rule can track a counter once HAProxy has decided to answer a request itself. Such answers, and
 requests whose clients leave, are therefore counted in Lua, which is too slow for other requests.
+
+No rule runs at the end of a response, and in HAProxy 2.6 only the log line says how it ended. So
+the daemon finds broken responses in the log, and adds them to these tables: see `BrokenResponse`.
 """
 
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
-from engine.gateway.core.haproxy.counts import NO_PERIOD
+from engine.gateway.core.haproxy.counts import NO_PERIOD, TableRow
 from skep.api.types.gateway import LATENCY_BOUNDS_MS
 
 GRPC_SERVER_FAULTS: Final = (2, 4, 12, 13, 14, 15)
@@ -64,6 +67,20 @@ core.register_cli({{"{'", "'.join(TAKE_UNANSWERED.split())}"}}, "", function(app
     end
 end)
 """
+
+
+class BrokenResponse(NamedTuple):
+    """The server that broke off a response, and the request's KEY."""
+
+    server: str
+    request_key: str
+
+    @property
+    def row(self) -> TableRow:
+        """The row whose gpc0 counts such errors. No status is 0, so no rule changes this row."""
+        is_rollout = "/" in self.request_key and f"/{NO_PERIOD}/" not in self.request_key
+        table = "answers" if is_rollout else "traffic"
+        return TableRow(table, f"{self.server}/0-0/{self.request_key}")
 
 
 def render_files() -> dict[str, str]:

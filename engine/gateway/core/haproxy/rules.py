@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from engine.gateway.core.haproxy import counting
-from engine.gateway.core.haproxy.access_log import FRONTEND_SETTINGS, name_reason
+from engine.gateway.core.haproxy.access_log import FRONTEND_SETTINGS, STREAM_MARK, name_reason
 from engine.gateway.core.haproxy.entries import (
     HTTPS_PORT_KEY,
     PROXIES,
@@ -161,8 +161,10 @@ http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}
 {render_task_side_rule()}
 {_render_weight_rules()}
 {_render_match_rules()}
-http-response track-sc0 srv_name table streams \
-    if {{ status 101 }} || {{ res.fhdr(content-type) -m beg -i text/event-stream }}
+http-response set-var(txn.stream) str({STREAM_MARK}) \
+    if {{ res.fhdr(content-type) -m beg -i text/event-stream application/grpc }}
+http-response track-sc0 srv_name table streams if {{ status 101 }} \
+    || {_is_set("txn.stream")} {{ res.fhdr(content-type) -m beg -i text/event-stream }}
 {counting.render_response_rules()}
 {FRONTEND_SETTINGS}
 # The slot of a removed route may serve another service by the time that a request has waited.

@@ -32,6 +32,13 @@ def build_show_commands(changed_since_s: int) -> dict[str, str]:
     return commands | {"traffic": f"show table traffic data.gpt0 ge {changed_since_s}"}
 
 
+def build_add_command(row: TableRow, shown: str, errors: int, now_s: int) -> str:
+    """Return the command that adds errors to a row; `shown` is the row from `show table`."""
+    total = (errors + sum(int(gpc0) for _, _, gpc0, _ in _ROW.findall(shown))) % _COUNTER_RANGE
+    changed_at = f" data.gpt0 {now_s}" if row.table == "traffic" else ""
+    return f"set table {row.table} key {row.key} data.gpc0 {total}{changed_at}"
+
+
 class TrafficMeter:
     """The last values of a worker's counters, and the requests that are not yet reported."""
 

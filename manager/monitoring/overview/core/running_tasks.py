@@ -55,7 +55,7 @@ def _suggest_log_command(name: str, problem: TrafficProblem) -> str:
     command = f"skep gateway logs --service {name}"
     if problem.reason != ERROR_RATE:
         command += f" --slower-than {problem.slow_ms}ms"
-    elif not problem.has_grpc_errors:  # the access log shows a failed gRPC call with the status 200
+    elif not problem.has_errors_below_500:  # such as a failed gRPC call, or a broken response
         command += " --status 5xx,0"
     return f"{command} --tail 20"
 

@@ -88,12 +88,21 @@ async def test_errors_are_attributed_to_a_task_or_node(leader, errors, place):
 
 
 @pytest.mark.parametrize(
-    ("statuses", "has_grpc_errors"), [((25,), True), ((0, 0, 0, 0, 0, 25), False)]
+    ("statuses", "has_errors_below_500"), [((25,), True), ((0, 0, 0, 0, 0, 25), False)]
 )
-async def test_errors_without_a_5xx_status_are_grpc_errors(leader, statuses, has_grpc_errors):
+async def test_problem_notes_errors_without_a_5xx_status(leader, statuses, has_errors_below_500):
     (problem,) = await leader.serve(10, t1=replace(count(25, 25), statuses=statuses))
 
-    assert problem.has_grpc_errors is has_grpc_errors
+    assert problem.has_errors_below_500 is has_errors_below_500
+
+
+async def test_errors_that_are_reported_after_their_requests_count(leader):
+    idle = {task.id: RequestCount() for task in TASKS}
+    for _ in range(10):
+        await leader.serve(5, **idle | {"t1": count(1)})
+        problems = await leader.serve(5, **idle | {"t1": RequestCount(errors=1)})
+
+    assert [problem.reason for problem in problems] == [ERROR_RATE]
 
 
 async def test_problem_that_outlasts_its_errors_has_the_time_of_the_last(leader):

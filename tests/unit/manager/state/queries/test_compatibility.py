@@ -146,6 +146,21 @@ async def test_retries_follow_the_label_or_else_the_level(level, retry, repeats)
         assert route.repeats_requests is repeats
 
 
+@pytest.mark.parametrize(
+    ("level", "counts"), [(CompatibilityLevel.V0_5, False), (CompatibilityLevel.V0_6, True)]
+)
+async def test_broken_responses_count_from_their_level_on(level, counts) -> None:
+    spec = replace(rollout_spec("old", 2), Labels={"skep.http.port": "80"})
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, level)
+        service = cluster.service(await cluster.create(spec))
+        network = Network(id="n", spec=NetworkSpec(Name="front"))
+
+        route = build_route(cluster.store.view(), service, network, ())
+
+        assert route.counts_broken_responses is counts
+
+
 def test_retry_label_is_refused_if_invalid_but_ignored_if_an_older_release_stored_it() -> None:
     labels = {"skep.http.port": "80", "skep.http.retry": "3"}
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.gateway.access_log.core.records import LogRecord, parse_line
+from engine.gateway.access_log.core.records import LogRecord, count_broken_responses, parse_line
 
 
 def build_line(outcome="web,--,200", server="t1:10.0.0.2:80:h1", reason="-", rest="GET {a.test} /"):
@@ -51,3 +51,20 @@ def test_no_text_of_a_client_hides_a_request_or_changes_its_outcome(text):
     assert shown.isascii()
     assert " " not in shown
     assert "?" not in record.path
+
+
+def test_only_successful_responses_that_tasks_have_ended_early_are_broken():
+    broken = build_line("web/p1/canary,SD,200")
+    others = [
+        build_line(f"web,{end}") for end in ("--,200", "CD,200", "SD,101", "SD,413", "SH,502")
+    ]
+    others += [
+        broken.replace(b"1/2/-", b"1/2/-/stream"),
+        build_line(rest="GET {a} /,SD,200"),
+        b",S",
+    ]
+
+    counts = count_broken_responses([broken, *others, broken], since_us=1700000000000001)
+
+    assert counts == {("t1:10.0.0.2:80:h1", "web/p1/canary"): 2}
+    assert count_broken_responses([broken], since_us=1700000000000002) == {}

@@ -65,15 +65,19 @@ async def test_problems_are_shown_only_in_their_scope(shop):
     assert shop.list_problems(ScopedView(shop.view.state, {"blog"}), **observed) == []
 
 
-@pytest.mark.parametrize(("has_grpc_errors", "shown"), [(False, [0, 502]), (True, [0, 200, 502])])
-async def test_suggested_command_shows_every_kind_of_failed_request(shop, has_grpc_errors, shown):
+@pytest.mark.parametrize(
+    ("has_errors_below_500", "shown"), [(False, [0, 502]), (True, [0, 200, 502])]
+)
+async def test_suggested_command_shows_every_kind_of_failed_request(
+    shop, has_errors_below_500, shown
+):
     await shop.add_service("web")
     errors = TrafficProblem(
         reason=ERROR_RATE,
         level=FindingLevel.ERROR,
         started_ns=1,
         message="x",
-        has_grpc_errors=has_grpc_errors,
+        has_errors_below_500=has_errors_below_500,
     )
 
     (finding,) = shop.list_problems(traffic_problems={"web": [errors]})
