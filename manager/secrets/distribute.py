@@ -1,12 +1,12 @@
 """Roll out the current version of a secret or config to the services that use an older one.
 
-During a canary or blue-green rollout, both the stable and the canary revision are updated.
+During a rollout of another change, both the stable and the canary revision get the version.
 Throughout this module, `new_ids` maps the id of each older version to that of the current version.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from msgspec import UNSET
@@ -25,7 +25,7 @@ from manager.orchestrator.core.spec_versions import (
     with_version_ids,
 )
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
-from manager.rollouts.core.changes import record_service_change
+from manager.rollouts.core.changes import record_service_change, skip_rollout
 from manager.secrets.core.expiry import describe_expired
 from manager.secrets.core.label_references import check_new_version, find_label_referrers
 from manager.secrets.core.password_rotation import (
@@ -37,7 +37,7 @@ from manager.secrets.core.password_rotation import (
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 from manager.state.core.query import Rows
-from manager.state.core.secret_references import list_secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids, references_any
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.rollout import Rollout
@@ -57,10 +57,12 @@ def distribute_version(
     *,
     is_new: bool,
     siblings: Sequence[Secret | Config] = (),
+    skips_canary: Callable[[Service], bool] = lambda _: False,
 ) -> RotateResponse:
     """Validate the current version for its consumers, and update services that use an older one.
 
     siblings: current versions of other secrets or configs, applied in the same service update.
+    skips_canary: whether a service gets a rolling update, whatever its strategy.
     """
     rows: Rows[Any] = tx.secrets if isinstance(current, Secret) else tx.configs
     names: set[str] = set()
@@ -75,7 +77,7 @@ def distribute_version(
         for version in versions
         for older in list_older_versions(rows, version.spec.Name)
     }
-    services: list[Service] = _update_services(tx, new_ids, author)
+    services: list[Service] = _update_services(tx, new_ids, author, skips_canary)
     warnings = warnings or describe_expired(current, tx.now_ns)
     for service in services:
         warnings += list_rotation_warnings(
@@ -107,17 +109,39 @@ def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[lis
     return names, [*warnings, *list_password_warnings(tx, stored)]
 
 
-def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
+def _update_services(
+    tx: Transaction,
+    new_ids: Mapping[str, str],
+    author: str,
+    skips_canary: Callable[[Service], bool],
+) -> list[Service]:
     """Update the services that use an old version; return their state before the update."""
-    services = [s for s in list_services_using(tx, new_ids) if _uses_old_version(tx, s, new_ids)]
+    users = list_services_using(tx, new_ids)
+    services = [service for service in users if _uses_old_version(tx, service, new_ids)]
+    for service in users:
+        if service not in services and skips_canary(service):
+            _skip_remaining_steps(tx, service, new_ids)
     for service in services:
         for spec in specs_in_use(tx, service):
             check_variable_values(tx, with_version_ids(spec, new_ids))
         rotated = with_version_ids(service.spec, new_ids)
         check_member_secret(tx, service.spec, rotated)
         check_password_rotation(tx, service.spec, rotated)
-        _rotate_service(tx, service, new_ids, author)
+        # A rollout's stable tasks would keep a password that their database no longer accepts.
+        is_password = changes_client_password(tx, service.spec.TaskTemplate, rotated.TaskTemplate)
+        _rotate_service(
+            tx, service, new_ids, author, skips_rollout=is_password or skips_canary(service)
+        )
     return services
+
+
+def _skip_remaining_steps(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> None:
+    """Turn the rollout that an earlier command has started for a version into a rolling update."""
+    rollout = active_rollout(tx, service.id)
+    if rollout and references_any(
+        stable_service(tx, service, rollout).spec.TaskTemplate, {*new_ids}
+    ):
+        skip_rollout(tx, service, rollout)
 
 
 def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
@@ -136,7 +160,12 @@ def _canary_differs_from_stable(tx: Transaction, service: Service, rollout: Roll
 
 
 def _rotate_service(
-    tx: Transaction, service: Service, new_ids: Mapping[str, str], author: str
+    tx: Transaction,
+    service: Service,
+    new_ids: Mapping[str, str],
+    author: str,
+    *,
+    skips_rollout: bool,
 ) -> None:
     rollout = active_rollout(tx, service.id)
     if rollout is not None and _canary_differs_from_stable(tx, service, rollout):
@@ -152,9 +181,9 @@ def _rotate_service(
         updated = replace(updated, update_status=service.update_status)
     elif rollout is None and has_unfinished_update(service):
         updated = _keep_rollback_target(service, updated, new_ids)
-    # A rollout's stable tasks would keep a password that their database no longer accepts.
-    is_urgent = changes_client_password(tx, service.spec.TaskTemplate, updated.spec.TaskTemplate)
-    record_service_change(tx, service, tx.services.update(updated), author, skips_rollout=is_urgent)
+    record_service_change(
+        tx, service, tx.services.update(updated), author, skips_rollout=skips_rollout
+    )
 
 
 def _has_failed_change(service: Service) -> bool:

@@ -61,13 +61,14 @@ async def rotate_secret_or_config(
     labels: Mapping[str, str] | None = None,
     *,
     expires: str = "",
+    skips_canary: bool = False,
 ) -> RotateResponse:
     """Store `data` as a new version; if it is None, fetch the value from the secret's source.
 
     Errors:  InvalidArgument, Conflict, and any error of `_store_version` or the source.
     """
     rotation = await prepare_rotation(
-        env, kind, ref, data, principal.author, labels, expires=expires
+        env, kind, ref, data, principal.author, labels, expires=expires, skips_canary=skips_canary
     )
     return await env.store.update(rotation)
 
@@ -81,6 +82,7 @@ async def prepare_rotation(
     labels: Mapping[str, str] | None = None,
     *,
     expires: str = "",
+    skips_canary: bool = False,
 ) -> Rotation:
     """Obtain the new value, and return the transaction function that stores it."""
     view = await env.store.read_current()
@@ -92,14 +94,22 @@ async def prepare_rotation(
                 f"secret {newest.spec.Name} also gets versions without a rotation: instead of "
                 f"--expires, give it the label {EXPIRES} with a duration"
             )
-        return await source.prepare_rotation(env, newest, author)
+        return await source.prepare_rotation(env, newest, author, skips_canary)
     value, cause = await _choose_value(env, kind, newest, data)
 
     def change(tx: Transaction) -> RotateResponse:
         if data is None and resolve_newest(kind, tx.rows(kind.table), ref).id != newest.id:
             raise Conflict(f"{kind.table.kind} {ref} got another version meanwhile: try again")
         return _store_version(
-            tx, kind, ref, value, author=author, cause=cause, labels=labels, expires=expires
+            tx,
+            kind,
+            ref,
+            value,
+            author=author,
+            cause=cause,
+            labels=labels,
+            expires=expires,
+            skips_canary=skips_canary,
         )
 
     return change
@@ -122,7 +132,14 @@ def prepare_variable_rotation(
                 f"cannot change the variable in secret {get_original_name(newest)}: {error.message}"
             ) from None
         return _store_version(
-            tx, SECRET, ref, data, author=author, cause=Cause.ROTATED, expires=value.Expires
+            tx,
+            SECRET,
+            ref,
+            data,
+            author=author,
+            cause=Cause.ROTATED,
+            expires=value.Expires,
+            skips_canary=value.SkipCanary,
         )
 
     return change
@@ -151,7 +168,8 @@ def _store_version(
     author: str,
     cause: Cause,
     labels: Mapping[str, str] | None = None,
-    expires: str = "",
+    expires: str,
+    skips_canary: bool,
 ) -> RotateResponse:
     """Store a new version, and update services that use an older one. `ref` may be any version.
 
@@ -182,7 +200,9 @@ def _store_version(
     else:
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
-    response: RotateResponse = distribute_version(tx, current, author, is_new=not is_unchanged)
+    response: RotateResponse = distribute_version(
+        tx, current, author, is_new=not is_unchanged, skips_canary=lambda _: skips_canary
+    )
     if has_expiry_date(newest.spec.Labels) and not EXPIRES.is_set(new_labels):
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
         return replace(response, Warnings=[*response.Warnings, warning])
@@ -216,10 +236,18 @@ def _has_same_data(version: T, data: bytes) -> bool:
 
 
 async def plan_rotation(
-    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, data: bytes | None, expires: str = ""
+    env: ClusterEnv,
+    kind: SecretOrConfigKind[T],
+    ref: str,
+    data: bytes | None,
+    expires: str = "",
+    *,
+    skips_canary: bool = False,
 ) -> RotationPlan:
     """Return the effects of a rotation, and change nothing. Raises if the rotation would fail."""
-    rotate = await prepare_rotation(env, kind, ref, data, "", expires=expires)
+    rotate = await prepare_rotation(
+        env, kind, ref, data, "", expires=expires, skips_canary=skips_canary
+    )
     return await simulate_rotation(env, kind, rotate)
 
 

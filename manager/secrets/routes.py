@@ -6,6 +6,8 @@ import asyncio
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Request
+from msgspec import UNSET
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from manager.routing.dependencies import Cluster, Query, body
@@ -53,6 +55,10 @@ router = APIRouter()
 
 _PlanBody = Annotated[ContentVersion, body(ContentVersion)]
 _RollbackBody = Annotated[RollbackRequest, body(RollbackRequest, optional=True)]
+
+
+def _render_rotation(response: RotateResponse, request: ContentVersion) -> JsonResponse:
+    return JsonResponse(replace(response, SkipsCanary=request.SkipCanary or UNSET))
 
 
 def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
@@ -106,9 +112,15 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     ) -> JsonResponse:
         """Create a new version under the same name."""
         rotation = await rotate_secret_or_config(
-            env, kind, ref, version.Data, get_principal(request.scope), expires=version.Expires
+            env,
+            kind,
+            ref,
+            version.Data,
+            get_principal(request.scope),
+            expires=version.Expires,
+            skips_canary=version.SkipCanary,
         )
-        return JsonResponse(rotation)
+        return _render_rotation(rotation, version)
 
 
 def _add_version_routes(kind: SecretOrConfigKind[Any]) -> None:
@@ -139,7 +151,10 @@ def _add_version_routes(kind: SecretOrConfigKind[Any]) -> None:
     @router.post(f"{prefix}/{{ref}}/plan", openapi_extra=describe(RotationPlan))
     async def post_plan(ref: str, env: Cluster, version: _PlanBody) -> JsonResponse:
         """Validate a rotation and show its effects, without changing anything."""
-        return JsonResponse(await plan_rotation(env, kind, ref, version.Data, version.Expires))
+        plan = await plan_rotation(
+            env, kind, ref, version.Data, version.Expires, skips_canary=version.SkipCanary
+        )
+        return JsonResponse(plan)
 
     @router.post(f"{prefix}/{{ref}}/rollback", openapi_extra=describe(RotateResponse))
     async def post_rollback(
@@ -159,7 +174,7 @@ async def post_variable_rotate(
 ) -> JsonResponse:
     """Create a new version of a `.env` secret in which one variable has another value."""
     rotation = prepare_variable_rotation(ref, variable, value, get_principal(request.scope).author)
-    return JsonResponse(await env.store.update(rotation))
+    return _render_rotation(await env.store.update(rotation), value)
 
 
 @router.post("/secrets/{ref}/variables/{variable}/plan", openapi_extra=describe(RotationPlan))

@@ -80,7 +80,8 @@ class SecretSource:
     has_same_value:  returns whether a new spec asks for the same value as the stored spec.
     collect_labels:  returns a spec's settings as labels, which then replace its driver's options.
     check_labels:    rejects new or changed labels of this source on objects that do not use it.
-    prepare_rotation:        used instead of `fetch` in a rotation; takes the author's name.
+    prepare_rotation:        used instead of `fetch` in a rotation; takes the author's name,
+                             and whether the rotation skips canaries.
     list_rollback_siblings:  returns the versions to roll back together with the given version.
     compute_renewal_ns:      returns when a version is due for renewal; 0 for never.
     list_findings:   returns the findings for `skep status`; takes the current time.
@@ -98,7 +99,7 @@ class SecretSource:
     has_same_value: Callable[[SecretSpec, SecretSpec], bool] = _has_same_driver
     collect_labels: Callable[[SecretSpec], Mapping[str, str]] | None = None
     check_labels: Callable[[SecretSpec | ConfigSpec, Mapping[str, str]], None] | None = None
-    prepare_rotation: Callable[[ClusterEnv, Secret, str], Awaitable[Rotation]] | None = None
+    prepare_rotation: Callable[[ClusterEnv, Secret, str, bool], Awaitable[Rotation]] | None = None
     list_rollback_siblings: Callable[[Transaction, Secret, Secret], list[Secret]] | None = None
     compute_renewal_ns: Callable[[Secret], int] | None = None
     list_findings: Callable[[View, int], Iterable[Finding]] | None = None

@@ -96,17 +96,16 @@ def test_rotation_and_rollback_return_once_all_tasks_have_the_version(
     assert events.split()[-2:] == ["rotate", "rollback"]
 
 
-def test_bad_value_stops_after_one_task_and_the_rollback_restores_it(
+def test_bad_value_stops_after_one_task_which_then_returns_to_the_old_value(
     swarm: Cluster, manager: Host
 ) -> None:
     create_web(manager)
     manager.docker("service", "update", "-d", "--update-monitor=5s", "--update-delay=1m", "web")
     before = {task["ID"] for task in running_tasks(manager, "web")}
 
-    output = shell.run(manager, "echo bad | skep secret rotate password -", exit_code=3)
+    output = shell.run(manager, "echo bad | skep secret rotate password -", exit_code=1)
 
-    assert "web has not taken the version: update paused" in output
-    shell.run(manager, "skep secret rollback password")
+    assert "web has not completed the rotation: rollback completed: update rolled back" in output
     assert read_in_tasks(swarm, "/run/secrets/password") == ["old"] * 3
     assert len(before & {task["ID"] for task in running_tasks(manager, "web")}) == 2
 

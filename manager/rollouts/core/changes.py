@@ -43,6 +43,7 @@ from manager.state.queries.rollouts import (
     stable_service,
 )
 from manager.state.queries.secret_versions import describe_older_versions
+from manager.state.queries.targets import is_target
 from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
 from skep.api.labels.backups import strip_backup_labels
 from skep.api.labels.standby_copies import get_standby_labels
@@ -150,6 +151,13 @@ def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout, cause
     return rollout.canary if has_all_traffic else rollout.stable
 
 
+def skip_rollout(tx: Transaction, service: Service, rollout: Rollout) -> None:
+    """End a rollout with all its tasks running; a rolling update then replaces the stable ones."""
+    stop_smoke_test(tx, rollout)
+    _save(tx, service, _mark_ended(tx, rollout, RolloutState.COMPLETED, "its steps were skipped"))
+    tx.services.update(replace(service, update_status=None))
+
+
 def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) -> None:
     policy = parse_rollout_policy(service.spec)
     is_global = service.spec.Mode.Global is not None
@@ -249,9 +257,16 @@ def _stop_discarded_tasks(
         if state is not RolloutState.ABORTED or not is_canary_minority(canary_tasks, stable_tasks):
             return
         tasks = [task for task in canary_tasks if _is_replaceable(tx, stable, task)]
+    elif state is RolloutState.ABORTED and _serves_alone(tx, service, stable_tasks):
+        tasks = [task for task in tasks if not is_target(task)]  # the updater replaces the others
     runnable = [task for task in tasks if task.desired_state < TaskState.SHUTDOWN]
     for task in runnable[:_MAX_STOPS_PER_ENTRY]:
         tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
+
+
+def _serves_alone(tx: Transaction, service: Service, stable_tasks: list[Task]) -> bool:
+    """Return whether the canary has traffic, and no stable task could take it over."""
+    return tx.rollouts.require(service.id).share > 0 and not any(map(is_target, stable_tasks))
 
 
 def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:

@@ -70,7 +70,7 @@ async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
 
 
 async def prepare_sync(
-    env: ClusterEnv, secret: Secret, author: str
+    env: ClusterEnv, secret: Secret, author: str, skips_canary: bool
 ) -> Callable[[Transaction], RotateResponse]:
     """Read a secret's group from Vault, and return a callback that stores the new values.
 
@@ -87,7 +87,9 @@ async def prepare_sync(
     plan = plan_sync(view, members, fields, keeps_rollbacks=False)
     if plan.failures:
         raise UnusableValue(plan.failures.get(name) or min(plan.failures.values()))
-    return lambda tx: apply_plan(tx, members, plan, author, requested=name)
+    return lambda tx: apply_plan(
+        tx, members, plan, author, requested=name, skips_canary=skips_canary
+    )
 
 
 def load_members(view: View, sources: Mapping[str, VaultSource]) -> list[SyncMember]:
@@ -97,7 +99,13 @@ def load_members(view: View, sources: Mapping[str, VaultSource]) -> list[SyncMem
 
 
 def apply_plan(
-    tx: Transaction, members: Sequence[SyncMember], plan: SyncPlan, author: str, requested: str = ""
+    tx: Transaction,
+    members: Sequence[SyncMember],
+    plan: SyncPlan,
+    author: str,
+    requested: str = "",
+    *,
+    skips_canary: bool = False,
 ) -> RotateResponse:
     """Store a plan's versions and problems, and update each service once.
 
@@ -121,7 +129,9 @@ def apply_plan(
     # The first `distribute_version` call updates all services; later calls only validate values.
     first, *others = sorted(current_versions, key=lambda current: current.spec.Name != requested)
     is_new = first.spec.Name in plan.values
-    response = distribute_version(tx, first, author, is_new=is_new, siblings=others)
+    response = distribute_version(
+        tx, first, author, is_new=is_new, siblings=others, skips_canary=lambda _: skips_canary
+    )
     for other in others:
         distribute_version(tx, other, author, is_new=True)
     notes = [

@@ -8,10 +8,12 @@ from msgspec.structs import replace
 
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
+from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.queries.revisions import revisions_of
+from manager.state.queries.secret_versions import get_kind_name, get_original_name
 from manager.state.queries.stacks import has_stack_default, list_revisions
 from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
 from skep.api.labels.tasks import has_same_tasks
@@ -54,8 +56,26 @@ def name_revision(view: View | Transaction, service: Service, number: int) -> st
     if release := find_release(view, service, number):
         return f"revision {release.describe()}"
     if has_stack_default(view, service.spec, STACK_REVISION_NUMBERS):
-        return "an update outside a deploy"
+        return _name_rotation(view, service, number) or "an update outside a deploy"
     return f"revision {number}"
+
+
+def _name_rotation(view: View | Transaction, service: Service, number: int) -> str:
+    """Name a revision that changes only versions of secrets and configs; return "" for others."""
+    specs = {revision.number: revision.spec for revision in revisions_of(view, service.id)}
+    old, new = specs.get(number - 1), specs.get(number)
+    if old is None or new is None:
+        return ""
+    old_ids, new_ids = (list_secret_and_config_ids(spec.TaskTemplate) for spec in (old, new))
+    changed = {was: now for was, now in zip(old_ids, new_ids, strict=False) if was != now}
+    versions = [
+        *filter(None, (view.secrets.get(i) or view.configs.get(i) for i in changed.values()))
+    ]
+    rotated = replace(old, TaskTemplate=replace_version_ids(old.TaskTemplate, changed))
+    if not versions or not has_same_tasks(rotated, new):
+        return ""
+    names = (f"{get_kind_name(version)} {get_original_name(version)}" for version in versions)
+    return f"a rotation of {' and '.join(names)}"
 
 
 def name_deploy(deploy: StackRevision) -> str:

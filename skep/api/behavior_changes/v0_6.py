@@ -57,3 +57,23 @@ BROKEN_RESPONSES: Final = _gated(
     "counts as an error, which can abort a rollout or roll a release back",
     affects=services(predicates.is_behind_gateway),
 )
+IMMEDIATE_SECRET_ROLLBACKS: Final = _gated(
+    "the rollback of a secret or config, in a service with a canary or blue-green strategy",
+    "starts a rollout with all its steps",
+    "replaces the tasks in a rolling update",
+    affects=services(predicates.rotates_by_rollout),
+)
+FAILED_ROLLBACK_TARGETS: Final = _gated(
+    "the rollback of a secret or config without `--to`, if the previous version has failed",
+    "returns to that version",
+    "is refused, and names the versions to choose from",
+    affects=services(predicates.has_secrets_or_configs),
+)
+LAST_TASKS_IN_ABORTS: Final = BehaviorChange(
+    "the abort of a rollout whose canary has traffic, while no old task serves",
+    "stops the canary's tasks at once",
+    "stops each once an old task runs in its place",
+    affects=services(predicates.has_rollouts),
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)

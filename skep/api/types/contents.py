@@ -24,10 +24,12 @@ class ContentVersion(Struct, frozen=True, kw_only=True):
     """The body of a rotate request: the new version's data, base64-encoded in JSON.
 
     Without Data, the secret's source supplies the value. Expires sets the label `skep.expires`.
+    SkipCanary replaces the tasks in a rolling update, even if a service has another strategy.
     """
 
     Data: bytes | None = None
     Expires: str = ""
+    SkipCanary: bool = False
 
 
 class RotateResponse(Struct, frozen=True, kw_only=True):
@@ -38,6 +40,7 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     Unchanged: the newest version already had this content.
     AlreadyRefusing: the databases among Services that refused their passwords before this change;
         omitted if there are none.
+    SkipsCanary: confirms the request's SkipCanary, which a leader before 0.6.0 ignores.
     """
 
     ID: str
@@ -48,6 +51,7 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     Unchanged: bool = False
     Warnings: list[str] = []
     AlreadyRefusing: list[str] | UnsetType = UNSET
+    SkipsCanary: bool | UnsetType = UNSET
 
 
 class RollbackRequest(Struct, frozen=True, kw_only=True):

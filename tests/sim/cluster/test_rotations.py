@@ -4,7 +4,9 @@ import asyncio
 
 import pytest
 
+from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.test_level_0_4 import set_level
 from tests.sim.cluster.test_readiness import deploy, is_served, without_outage
 
 GATE = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
@@ -144,3 +146,70 @@ async def test_stop_first_batch_waits_for_its_first_task(cluster):
 
     async with without_outage(cluster):
         assert "status 500" in await deploy(cluster, **web, STATUS=500)
+
+
+@simulated(managers=1)
+async def test_rollback_of_a_secret_skips_the_canary(cluster):
+    await install(cluster, labels=GATE | {"skep.readiness": "listen"})
+    assert (await rotate(cluster, b"wrong", SkipCanary=True))[0] == "done"
+    assert list_values(cluster) == [b"wrong"] * 2
+
+    state, _ = await roll_back(cluster)
+
+    assert (state, list_values(cluster)) == ("done", [b"first"] * 2)
+
+
+@simulated(managers=1)
+async def test_rollback_of_a_secret_is_a_canary_at_an_older_level(cluster):
+    await set_level(cluster, "0.5.0")
+    await install(cluster, labels=GATE)
+    await rotate(cluster, b"second", SkipCanary=True)
+
+    assert (await roll_back(cluster))[0] == "paused"
+
+
+@simulated(managers=1)
+async def test_canary_names_its_secret_and_can_be_skipped_later(cluster):
+    await install(cluster, labels=GATE)
+
+    state, message = await rotate(cluster, b"second")
+
+    assert state == "paused"
+    assert "25 % of traffic is on a rotation of secret key: paused" in message
+    assert (await rotate(cluster, b"second", SkipCanary=True))[0] == "done"
+    assert list_values(cluster) == [b"second"] * 2
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("case", ["rolling update", "own canary", "other canary"])
+@simulated(managers=1)
+async def test_rollback_returns_to_a_failed_value_only_on_request(cluster, case):
+    web = await install(cluster, labels={} if case == "rolling update" else GATE)
+    if case == "other canary":
+        await start_rollout(cluster, web)
+    await rotate(cluster, b"wrong")
+    await rotate(cluster, b"first")
+
+    with pytest.raises(ApiError, match="version 2 of secret key has failed in site_web"):
+        await roll_back(cluster)
+    response = await cluster.request("POST", "/secrets/key/rollback", {"To": 2})
+
+    assert response["Warnings"] == ["version 2 of secret key has failed in site_web"]
+
+
+@simulated(managers=1)
+async def test_abort_keeps_the_canary_until_a_stable_task_serves(cluster):
+    web = await install(cluster, labels=GATE, replicas=1)
+    deploying = await start_rollout(cluster, web)
+    machine, stable = next(
+        (m, c) for m, c in cluster.list_running() if "VERSION" not in c.variables
+    )
+    machine.engine.end(stable, 1)
+    await asyncio.sleep(2)
+
+    async with without_outage(cluster):
+        await cluster.request("POST", "/services/site_web/rollout/abort")
+        await deploying
+        await asyncio.sleep(30)
+
+    assert [container.variables.get("VERSION") for _, container in cluster.list_running()] == [None]

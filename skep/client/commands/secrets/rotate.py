@@ -50,10 +50,10 @@ _ACTION_DESCRIPTIONS = {
 }
 
 WAIT_HELP = (
-    "Exit codes of the wait: 0: all tasks have the version; 1: a service was rolled back, or a "
-    "newer version has replaced it; 3: an update is paused by a failure, or makes no progress; 4: "
-    "timed out; 5: no response from the daemon. The wait continues while a rollout waits to be "
-    "promoted; below the compatibility level 0.4.0, it ends there with 0."
+    "Exit codes of the wait: 0: all tasks have the version; 1: a service or its rollout was "
+    "rolled back, or a newer version has replaced it; 3: an update is paused by a failure, or "
+    "makes no progress; 4: timed out; 5: no response from the daemon. The wait continues while a "
+    "rollout waits to be promoted; below the compatibility level 0.4.0, it ends there with 0."
 )
 _UNFINISHED_STATES = (RotationState.UPDATING, RotationState.ROLLING_BACK)
 _FAILED_STATES = (RotationState.ROLLED_BACK, RotationState.HALTED)
@@ -85,6 +85,11 @@ def _add_rotate_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
         metavar="WHEN",
         help="set the label skep.expires: a date (2030-01-31), a duration (90d) or never",
     )
+    parser.add_argument(
+        "--skip-canary",
+        action="store_true",
+        help="replace all tasks without the steps of a rollout, as after a leak",
+    )
     parser.set_defaults(variable=None)
     if kind == "secret":
         parser.add_argument(
@@ -103,7 +108,7 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
         target += ["variables", args.variable]
     api = connect(args)
     data = None if args.file is None else read_content(args.file)
-    body = ContentVersion(Data=data, Expires=args.expires)
+    body = ContentVersion(Data=data, Expires=args.expires, SkipCanary=args.skip_canary)
     if args.dry_run:
         _print_plan(args, api.post(api_path(*target, "plan"), RotationPlan, body=body))
         return ExitCode.OK
@@ -113,6 +118,8 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
     result = api.post(api_path(*target, "rotate"), RotateResponse, body=body)
     if args.expires and not result.Version:
         print_warning("--expires was ignored, because the leader runs a release before 0.3.0")
+    if args.skip_canary and not result.SkipsCanary:
+        print_warning("--skip-canary was ignored, because the leader runs a release before 0.6.0")
     outcome = "already has this content" if result.Unchanged else "has a new version"
     if not args.wait and args.timeout is None and is_change_disabled(api, ROTATION_WAITS):
         args.detach = True
@@ -242,7 +249,8 @@ def _define_rotate(kind: str, details: str, *examples: str) -> Command:
 def _define_rollback(kind: str, name: str) -> Command:
     return Command(
         description=f"Make an earlier version of a {kind} current again, under a new number, and "
-        f"wait while the services are updated.\n\n{WAIT_HELP}",
+        "wait while the services are updated. It skips the steps of a canary, and returns to a "
+        f"version that has failed only with --to.\n\n{WAIT_HELP}",
         examples=(f"skep {kind} rollback {name}", f"skep {kind} rollback {name} --to 3"),
         add_arguments=partial(_add_rollback_arguments, kind),
         run=with_name_hint(kind, partial(_roll_back, kind)),
@@ -320,7 +328,7 @@ def _report_result(
         if service.State is RotationState.PAUSED:
             progress.warn(f"run `skep rollout promote {service.Service}` to continue")
         elif service.State is not RotationState.DONE:
-            progress.warn(f"{service.Service} has not taken the version: {service.Message}")
+            progress.warn(f"{service.Service} has not completed the rotation: {service.Message}")
     if states.isdisjoint(_FAILED_STATES):
         return ExitCode.OK
     if any(service.IsLockedOut for service in services):

@@ -76,7 +76,7 @@ def test_repeated_promotion_does_not_end_the_bake(project: Project, shop: Shop) 
 def test_promote_waits_for_the_canaries_of_a_rotation(project: Project) -> None:
     project.rotate()
     assert list_shares(project) == ["shop_web=25", "shop_worker=25"]
-    assert "is on an update outside a deploy:" in project.skep("rollout status shop_web")
+    assert "is on a rotation of secret shop_key:" in project.skep("rollout status shop_web")
 
     project.skep("promote")
 

@@ -92,6 +92,14 @@ def test_wait_continues_at_a_gate_from_level_0_4(
     assert capsys.readouterr().err.count("`skep rollout promote web`") == 1
 
 
+@pytest.mark.parametrize("confirmation", [{}, {"SkipsCanary": True}])
+def test_leader_that_ignores_skip_canary_is_named(confirmation, capsys):
+    responses = [(200, ROTATED[1] | confirmation), status("done")]
+
+    assert run_scripted(responses, "secret", "rotate", "--skip-canary", "key", __file__) == 0
+    assert ("--skip-canary was ignored" in capsys.readouterr().err) == (not confirmation)
+
+
 def test_dry_run_prints_the_effects(capsys: pytest.CaptureFixture[str]) -> None:
     web = {"Service": "web", "Action": "restart", "Tasks": 3, "Strategy": "canary"}
     plan = {"Version": 2, "Unchanged": False, "Updates": [web], "Warnings": []}

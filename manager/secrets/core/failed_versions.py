@@ -1,0 +1,48 @@
+"""Tell from tasks and revisions whether a version of a secret or config has failed."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from manager.orchestrator.core.dirty import differs_beyond_versions, has_older_versions
+from manager.orchestrator.core.draft import with_task_spec
+from manager.orchestrator.core.failed_rotations import has_failed, has_worked
+from manager.state.core.secret_references import references_any
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.queries.revisions import ABORT_AUTHOR, ROLLBACK_AUTHOR, revisions_of
+
+
+def find_service_that_failed(tx: Transaction, version_id: str) -> Service | None:
+    """Return a service whose last try of a version has failed, while nothing else had changed."""
+    users = [*tx.tasks.by(content=version_id), *tx.revisions.by(content=version_id)]
+    services = filter(None, map(tx.services.get, sorted({user.service_id for user in users})))
+    return next(
+        (s for s in services if _was_undone(tx, s, version_id) or _never_worked(tx, s, version_id)),
+        None,
+    )
+
+
+def _was_undone(tx: Transaction, service: Service, version_id: str) -> bool:
+    """Return whether the service's last revision with a version was undone for it alone."""
+    for tried, undo in reversed([*pairwise(revisions_of(tx, service.id))]):
+        if references_any(undo.spec.TaskTemplate, {version_id}):
+            return False
+        if references_any(tried.spec.TaskTemplate, {version_id}):
+            is_undo = undo.author in (ROLLBACK_AUTHOR, ABORT_AUTHOR)
+            return is_undo and not differs_beyond_versions(tried.spec, undo.spec)
+    return False
+
+
+def _never_worked(tx: Transaction, service: Service, version_id: str) -> bool:
+    """Return whether no task has worked with a version, although the same code works without."""
+    tasks = tx.tasks.by(service=service.id)
+    tries = [task for task in tasks if references_any(task.spec, {version_id})]
+    if any(map(has_worked, tries)):
+        return False
+    others = {task.spec_version: task for task in tasks if has_worked(task)}
+    return any(
+        has_older_versions(with_task_spec(service, failed), other)
+        for failed in {task.spec_version: task for task in tries if has_failed(task)}.values()
+        for other in others.values()
+    )
