@@ -19,9 +19,10 @@ from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout
 from skep.api.behavior_changes.v0_4 import HTTP_RETRIES
-from skep.api.behavior_changes.v0_6 import BROKEN_RESPONSES
+from skep.api.behavior_changes.v0_6 import BROKEN_RESPONSES, PAGE_ASSETS
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.http import http_settings
+from skep.api.labels.table.rollout_requests import keeps_assets
 from skep.api.types.gateway import HttpRoute, Split
 
 
@@ -75,4 +76,9 @@ def _build_split(view: View, service: Service, targets: Collection[str]) -> Spli
     canary_tasks, _ = split_canary_and_stable(view, service)
     canary_ids = [task.id for task in canary_tasks if task.id in targets]
     canary_weight = effective_share(rollout, len(targets) - len(canary_ids))
-    return replace(build_split(rollout, service.spec.Labels, canary_ids), share=canary_weight)
+    labels = service.spec.Labels
+    return replace(
+        build_split(rollout, labels, canary_ids),
+        share=canary_weight,
+        keeps_assets=keeps_assets(labels) and not is_change_disabled(view, PAGE_ASSETS),
+    )

@@ -3,7 +3,7 @@
 `dispatcher/core/network_members.py` passes the weights on to the nodes' load balancers.
 
 HTTP requests are routed by canary weight (`share`, a percentage), or by a header or cookie.
-Sticky sessions keep each user on the same version.
+A page's assets follow the page, and sticky sessions keep each user on the same version.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, is_kept_for_inspection
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.table.http import HTTP_STICKY
 from skep.api.labels.table.rollout_requests import (
     ROLLOUT_COOKIE,
     ROLLOUT_HEADER,
@@ -125,16 +124,6 @@ def current_period(rollout: Rollout) -> str:
 def is_period_of(rollout: Rollout, period: str) -> bool:
     """Return whether a period belongs to this rollout, rather than to an earlier one."""
     return period.startswith(f"{rollout.canary}-")
-
-
-def is_sticky(labels: Mapping[str, str]) -> bool:
-    """Return whether sticky sessions are on, which pin each user to the canary or stable side."""
-    if HTTP_STICKY.read(labels):
-        return True
-    try:
-        return ROLLOUT_STICKY.parse_text(labels.get(ROLLOUT_STICKY.name, "off")) is not None
-    except InvalidSpec:  # assume sticky sessions, for which the analysis has wider margins
-        return True
 
 
 def build_split(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[str]) -> Split:

@@ -28,7 +28,7 @@ from skep.api.labels.table.http import (
     HTTP_RETRY,
     HTTP_TARGET_PORT,
 )
-from skep.api.labels.table.rollout_requests import ROLLOUT_COMPARE
+from skep.api.labels.table.rollout_requests import ROLLOUT_COMPARE, is_sticky, keeps_assets
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import (
     DEPENDS_ON,
@@ -285,6 +285,16 @@ def has_delay_beyond_monitor(spec: ServiceSpec) -> bool:
     """Return whether a service's updates or rollbacks have a delay above their monitor period."""
     configs = filter(None, (spec.UpdateConfig, spec.RollbackConfig))
     return any(config.Delay > (config.Monitor or _DEFAULT_MONITOR_NS) for config in configs)
+
+
+def has_default_stickiness(spec: ServiceSpec) -> bool:
+    """Return whether a service has rollouts through the gateway, and no label for sticky users."""
+    return has_rollouts(spec) and is_behind_gateway(spec) and keeps_assets(spec.Labels)
+
+
+def has_sticky_rollouts(spec: ServiceSpec) -> bool:
+    """Return whether a service's rollouts keep each user on one version."""
+    return has_rollouts(spec) and is_sticky(spec.Labels)
 
 
 def has_path_route(spec: ServiceSpec) -> bool:

@@ -77,3 +77,15 @@ LAST_TASKS_IN_ABORTS: Final = BehaviorChange(
     is_gated=False,
     level=CompatibilityLevel.V0_6,
 )
+PAGE_ASSETS: Final = _gated(
+    "a browser's request for a script, style or image in a canary without `skep.rollout.sticky`",
+    "may reach the other version than its page",
+    "follows the cookie `skep-page-…`, which each page sets",
+    affects=services(predicates.has_default_stickiness),
+)
+NEW_STICKY_USERS: Final = _gated(
+    "a request in a sticky canary that has no cookie or header yet",
+    "is compared with the wide margins for sticky users",
+    "is compared with the usual margins",
+    affects=services(predicates.has_sticky_rollouts),
+)

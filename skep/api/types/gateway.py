@@ -74,6 +74,7 @@ class Split(Struct, frozen=True, kw_only=True):
     matches:   requests with one of these fields go to the canary, regardless of the weight.
     sticky:    a field that identifies a user; it is hashed with `salt` to pick stable or canary.
     sets_sticky_cookie: the gateway sets `sticky` to a random value if a request lacks it.
+    keeps_assets: a cookie sends a browser's requests for assets to the side of its last page.
     period:    the id of the current measurement period; request counts restart when it changes.
 
     Without canary targets, all requests go to the stable tasks. Without stable targets, all go to
@@ -87,6 +88,7 @@ class Split(Struct, frozen=True, kw_only=True):
     sticky: RequestField | None = None
     sets_sticky_cookie: bool = False
     salt: str = ""
+    keeps_assets: bool = False
 
 
 class HostRule(Struct, frozen=True, kw_only=True):
@@ -215,6 +217,8 @@ class SideRequestCount(Struct, frozen=True, kw_only=True):
     """Request counts of the stable or canary tasks in one period, since the proxy started.
 
     is_chosen: the requests were routed by a header, cookie or preview host, not by weight.
+    followers: the part of `count` that followed an earlier request to its side: a page's assets, or
+               a sticky user's requests. None from nodes older than 0.6.0.
     """
 
     service_id: str
@@ -222,6 +226,7 @@ class SideRequestCount(Struct, frozen=True, kw_only=True):
     side: Side
     is_chosen: bool = False
     count: RequestCount
+    followers: RequestCount | None = None
 
 
 class ServiceRequests(Struct, frozen=True, gc=False):

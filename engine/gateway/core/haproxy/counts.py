@@ -9,9 +9,10 @@ streams   SERVER                      conn_cur: open WebSockets and event stream
 
 PERIOD identifies a counting period, which starts whenever the canary weight changes. It is
 `NO_PERIOD` for an autoscaled service outside a rollout. SIDE is `stable`, `canary`, or `chosen` for
-canary requests that matched a header, cookie or preview host. KIND is `BUCKET-STATUS`: the index of
-a latency histogram bucket and the HTTP status code. `streams` omits requests that were routed by
-canary weight, since these requests already use all of HAProxy's sticky counters.
+canary requests that matched a header, cookie or preview host. It ends with `FOLLOWS` for requests
+that followed an earlier one to its side. KIND is `BUCKET-STATUS`: the index of a latency histogram
+bucket and the HTTP status code. `streams` omits requests that were routed by canary weight, since
+these requests already use all of HAProxy's sticky counters.
 
 A request counts as logged when HAProxy formats its log line, which increments the counters above.
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
@@ -40,6 +41,7 @@ from skep.api.types.gateway import (
 TABLES: Final = ("requests", "answers")
 SHOW_TABLES: Final = tuple(f"show table {table}" for table in TABLES)
 NO_PERIOD: Final = "steady"
+FOLLOWS: Final = "+"
 SHOW_STREAMS: Final = "show table streams"
 _ROW = re.compile(r" key=(\S+) (.*)")
 _STREAMS_ROW = re.compile(r" key=(\S+) .*conn_cur=(\d+)")
@@ -75,16 +77,21 @@ def parse_counts(
         counts[key[-3:]] += RequestCount(
             responses, counters["gpc0"], latencies, -counters["gpc1"], statuses
         )
+    totals: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
+    for key, count in counts.items():
+        counts[key] = replace(count, abandoned=max(count.abandoned, 0))
+        totals[*key[:2], key[2].removesuffix(FOLLOWS)] += counts[key]
     return tuple(
         SideRequestCount(
             service_id=service_id,
             period=period,
             side=Side.STABLE if side == "stable" else Side.CANARY,
             is_chosen=side == "chosen",
-            count=replace(count, abandoned=max(count.abandoned, 0)),
+            count=count,
+            followers=counts[service_id, period, side + FOLLOWS],
         )
-        for (service_id, period, side), count in sorted(counts.items())
-        if period != NO_PERIOD and (count.requests or count.abandoned > 0)
+        for (service_id, period, side), count in sorted(totals.items())
+        if period != NO_PERIOD and (count.requests or count.abandoned)
     )
 
 

@@ -57,6 +57,8 @@ DEFAULT_CERTIFICATE_KEY: Final = "default-certificate"
 HTTPS_PORT_KEY: Final = "https-port"
 TASK_COOKIE: Final = "skep-task-"
 """The start of the cookie's name. The rest differs by service, since services may share a host."""
+PAGE_COOKIE: Final = "skep-page-"
+"""Likewise for the cookie that names the side of a browser's page; see `pages.py`."""
 TOKEN_BYTES: Final = 8
 SAMPLE_RANGE: Final = 2**32
 """The range of a request's sample, a number that decides between the stable and canary tasks.
@@ -94,14 +96,16 @@ class PlanField(IntEnum):
     """1 if the route is limited to a path prefix."""
     STABLE = 5
     CANARY = 6
-    MATCHED = 7
-    SALT = 8
+    PAGE = 7
+    """The page cookie without its side; `-` if assets are shared like other requests."""
+    MATCHED = 8
+    SALT = 9
     """Mixed into the hash of a sticky session, so that each rollout selects different users."""
-    STICKY = 9
+    STICKY = 10
     """The header or cookie that identifies a sticky session; `-` if there is none."""
-    SETS_COOKIE = 10
+    SETS_COOKIE = 11
     """1 if the gateway sets the sticky cookie itself."""
-    MATCHES = 11
+    MATCHES = 12
     """The start of the header and cookie matches, which take two fields each: name and value."""
 
 
@@ -187,6 +191,10 @@ def _hash_id(object_id: str) -> str:
     return hashlib.sha256(object_id.encode()).digest()[:TOKEN_BYTES].hex().upper()
 
 
+def _name_cookie(prefix: str, route: ProxyRoute) -> str:
+    return prefix + _hash_id(route.service_id)[:8].lower()
+
+
 def _list_https_names(slot: RouteSlot, route: ProxyRoute) -> list[str]:
     """Return the names in a route's certificates, plus its hosts that a wildcard name covers."""
     accepted = (
@@ -222,7 +230,10 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
             [trust, SAMPLE_RANGE, 0, has_prefix, stable, matched, SplitMode.WEIGHTED]
         )
     threshold = _compute_canary_threshold(route, split) if has_canaries else 0
-    fields = [trust, threshold, slot.serial, has_prefix, stable, canary]
+    page = "-"
+    if split.keeps_assets and 0 < threshold < SAMPLE_RANGE:
+        page = f"{_name_cookie(PAGE_COOKIE, route)}={_hash_id(split.salt)}"
+    fields = [trust, threshold, slot.serial, has_prefix, stable, canary, page]
     matches = split.matches if has_canaries else ()
     if not matches and split.sticky is None:
         return _join_fields([*fields, SplitMode.WEIGHTED])
@@ -249,7 +260,7 @@ def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
     retryable = (has_multiple_tasks and get_retryable_backend(slot, side)) or ""
     sticky = ""
     if slot.route is not None and slot.route.http.is_sticky:
-        sticky = f"{TASK_COOKIE}{_hash_id(slot.route.service_id)[:8].lower()}.{slot.serial}"
+        sticky = f"{_name_cookie(TASK_COOKIE, slot.route)}.{slot.serial}"
     return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, retryable, sticky, ""))
 
 

@@ -14,6 +14,7 @@ from typing import Final
 
 from engine.gateway.core.haproxy import counting
 from engine.gateway.core.haproxy.access_log import FRONTEND_SETTINGS, STREAM_MARK, name_reason
+from engine.gateway.core.haproxy.counts import FOLLOWS
 from engine.gateway.core.haproxy.entries import (
     HTTPS_PORT_KEY,
     PROXIES,
@@ -35,6 +36,7 @@ from engine.gateway.core.haproxy.listeners import (
 )
 from engine.gateway.core.haproxy.options.action import DISCARD_RULE
 from engine.gateway.core.haproxy.options.action import RULES as OPTION_RULES
+from engine.gateway.core.haproxy.pages import render_page_rules
 from engine.gateway.core.haproxy.paths import render_path_rules
 from engine.gateway.core.haproxy.sticky import render_task_cookie_rules, render_task_side_rule
 from engine.gateway.core.haproxy.syntax import render_syntax_rules
@@ -54,9 +56,6 @@ _FIND_FIELD: Final = (
 _DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|%2f|%5c|%3b)"
 _PLAIN_TEXT: Final = "content-type text/plain"
 _RETURN_NOT_FOUND: Final = f'return status 404 {_PLAIN_TEXT} string "unknown host or path"'
-_COUNT_REQUEST: Final = (
-    "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
-)
 # The last part of the destination is empty. Comparing a plan's end is cheaper than finding a field.
 _IS_STEADY_AND_NOT_STICKY: Final = f"{{ var(txn.plan) -m end ~~|{SplitMode.STEADY} }}"
 _MAX_RETRYABLE_BODY_BYTES: Final = 16384
@@ -158,6 +157,7 @@ http-request allow if {_has_mode(SplitMode.STEADY)}
 {DISCARD_RULE}
 http-request {reject_action} if !{_is_set("txn.plan")} {name_reason(reason)}
 http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}
+{render_page_rules()}
 {render_task_side_rule()}
 {_render_weight_rules()}
 {_render_match_rules()}
@@ -204,10 +204,12 @@ def _render_weight_rules() -> str:
     """
     is_weighted = _has_mode(SplitMode.WEIGHTED)
     return rf"""
+# No route uses counter 0, so requests whose side is decided do not skew the share of the others.
+http-request track-sc0 int(0) table sequences if {_is_set("txn.follows")} {is_weighted}
 http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences if {is_weighted}
 http-request set-var(txn.plan) {_field(PlanField.CANARY)} \
     if {{ sc0_inc_gpc0,mul({_GOLDEN_STEP}),{_MASK32},sub(txn.limit) lt 0 }}
-{_COUNT_REQUEST} if {{ sc0_tracked }}
+{_render_count_rules("{ sc0_tracked }")}
 {_render_wait_rule()} {{ sc0_tracked }}
 http-request allow if {{ sc0_tracked }}
 """
@@ -239,7 +241,8 @@ http-request set-var(txn.salt) {_field(PlanField.SALT)}
 # The gateway's own cookie holds the user's place in the sequence, so new users keep the share.
 http-request set-var(txn.place) var(txn.user),ltrim(=) \
     if {{ var(txn.user) -m reg '^=[0-9]{{1,10}}$' }} {sets_cookie}
-http-request set-var(txn.draw) var(txn.user),concat(/,txn.salt),xxh32,{_MASK32} \
+http-request set-var(txn.draw) \
+    var(txn.user),set-var(txn.follows),concat(/,txn.salt),xxh32,{_MASK32} \
     if {{ var(txn.user),length gt 1 }}
 http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences \
     if !{_is_set("txn.chosen")} !{_is_set("txn.draw")}
@@ -250,10 +253,22 @@ http-request set-var-fmt(txn.cookie) \
 http-request set-var(txn.draw) var(txn.place),{_MASK32},mul({_GOLDEN_STEP}),add(txn.salt),{_MASK32}
 http-request set-var(txn.plan) {_field(PlanField.CANARY)} if {{ var(txn.draw),sub(txn.limit) lt 0 }}
 http-request set-var(txn.plan) var(txn.chosen)
-{_COUNT_REQUEST}
+{_render_count_rules("TRUE")}
 {_render_wait_rule()}
 http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly; SameSite=Lax' \
     if {_is_set("txn.cookie")}
+"""
+
+
+def _render_count_rules(condition: str) -> str:
+    """Return the rules that count a request at its destination, if the condition holds.
+
+    `txn.follows` is set if an earlier request has decided the side. Such requests count apart.
+    """
+    return rf"""
+http-request set-var(txn.plan) 'var(txn.plan),regsub("/(stable|canary)~","/\1{FOLLOWS}~")' \
+    if {_is_set("txn.follows")} {condition}
+http-request track-sc1 {counting.REQUEST_KEY},set-var(txn.key) table requests if {condition}
 """
 
 

@@ -38,6 +38,6 @@ http-after-response add-header set-cookie \
 def render_task_side_rule() -> str:
     """Return the rule that keeps a user on the task's side, while both sides get requests."""
     return rf"""
-http-request set-var(txn.limit,ifnotempty) var(txn.task),field(2,|) \
+http-request set-var(txn.limit,ifnotempty) var(txn.task),field(2,|),set-var(txn.follows) \
     if {{ var(txn.task) -m found }} {{ var(txn.limit) -m int 1:{SAMPLE_RANGE - 1} }}
 """

@@ -12,7 +12,7 @@ batch can contribute to its test.
 
 from __future__ import annotations
 
-from math import inf, sqrt
+from math import sqrt
 from typing import Final
 
 from manager.rollouts.analysis.core.evidence import THRESHOLD, EValue
@@ -22,6 +22,7 @@ from manager.rollouts.analysis.core.histogram import (
     quantile_bound_ms,
     quantile_ms,
 )
+from manager.rollouts.analysis.core.pairing import Hits, PairedBatch, PairedTest
 from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from skep.api.labels.table.rollout_requests import ERRORS, LATENCY
 from skep.api.types.gateway import RequestCount
@@ -29,9 +30,7 @@ from skep.api.types.gateway import RequestCount
 _ZERO_COUNT: Final = RequestCount()
 _MIN_ERRORS: Final = 5
 _ERROR_MARGIN: Final = 0.001
-# With sticky sessions, all errors that one user causes are counted against the same version.
 STICKY_ERROR_MARGIN: Final = 0.05
-_STICKY_MAX_GAIN: Final = 1.0
 BASELINE_ERROR_MARGIN: Final = 0.1
 _Z_SCORE: Final = 3.0
 
@@ -50,9 +49,8 @@ class ErrorComparison:
     Requests abandoned by the client count as errors, since a version that hangs returns no error.
     """
 
-    def __init__(self, *, is_sticky: bool) -> None:
-        self._margin = STICKY_ERROR_MARGIN if is_sticky else _ERROR_MARGIN
-        self._paired_test = EValue(_STICKY_MAX_GAIN if is_sticky else inf)
+    def __init__(self) -> None:
+        self._paired_test = PairedTest(_ERROR_MARGIN, STICKY_ERROR_MARGIN)
         self._baseline_test = EValue()
         self._canary = self._stable = self._baseline = _ZERO_COUNT
 
@@ -62,12 +60,11 @@ class ErrorComparison:
         is_conclusive = self._paired_test.is_conclusive or self._baseline_test.is_conclusive
         return is_conclusive and self._canary.errors >= _MIN_ERRORS
 
-    def add(self, canary: RequestCount, stable: RequestCount) -> None:
+    def add(self, batch: PairedBatch) -> None:
         """Add a batch that has both canary and stable requests."""
-        canary, stable = count_abandoned_as_errors(canary), count_abandoned_as_errors(stable)
-        errors = canary.errors + stable.errors + self._margin * stable.requests
+        canary, stable = map(count_abandoned_as_errors, (batch.canary, batch.stable))
         self._paired_test.add(
-            canary.errors, errors, canary.requests / (canary.requests + stable.requests)
+            batch, Hits(canary.errors, canary.requests), Hits(stable.errors, stable.requests)
         )
         self._canary += RequestCount(canary.requests, canary.errors)
         self._stable += RequestCount(stable.requests, stable.errors)

@@ -38,12 +38,20 @@ class EValue:
         """Whether the null hypothesis is rejected."""
         return self.value >= self._threshold
 
-    def add(self, hits: float, trials: float, probability: float) -> None:
-        """Add a batch of trials. A conclusive test stays conclusive."""
+    def add(
+        self, hits: float, trials: float, probability: float, *, is_burst: bool = False
+    ) -> None:
+        """Add a batch of trials. A conclusive test stays conclusive.
+
+        is_burst: the hits may have one cause, so together they gain at most as much as one hit.
+        """
         if not trials or self.is_conclusive:
             return
         for index, ratio in enumerate(_ODDS_RATIOS):
-            gain = hits * log(ratio) - trials * log1p(probability * (ratio - 1))
+            trial_cost = log1p(probability * (ratio - 1))
+            gain = hits * log(ratio) - trials * trial_cost
+            if is_burst:
+                gain = min(gain, log(ratio) - trial_cost)
             self._log_values[index] = min(
                 self._restake(index) + min(gain, self._max_gain), _MAX_LOG
             )

@@ -16,6 +16,7 @@ from manager.state.objects.rollout import Rollout
 from manager.state.queries.stacks import keeps_old_behavior
 from skep.api.behavior_changes.v0_4 import STATUS_COMPARISONS
 from skep.api.behavior_changes.v0_5 import UNDECIDED_CHECKS
+from skep.api.behavior_changes.v0_6 import NEW_STICKY_USERS
 from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, ROLLOUT_COMPARE
@@ -92,6 +93,7 @@ class GatewayReports:
             self.analyzers[key] = RequestAnalyzer(rollout, labels)
         analyzer = self.analyzers[key]
         analyzer.may_be_undecided = not keeps_old_behavior(view, service.spec, UNDECIDED_CHECKS)
+        analyzer.compares_new_users = not keeps_old_behavior(view, service.spec, NEW_STICKY_USERS)
         analyzer.sync(rollout, labels)
         return analyzer
 

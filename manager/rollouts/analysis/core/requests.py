@@ -22,21 +22,22 @@ from manager.rollouts.analysis.core import doubts
 from manager.rollouts.analysis.core.comparison import ErrorComparison, LatencyComparison
 from manager.rollouts.analysis.core.histogram import compute_increase, count_responses
 from manager.rollouts.analysis.core.limits import RequestLimit, build_limits, read_criteria
+from manager.rollouts.analysis.core.pairing import PairedBatch, Unit
 from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.analysis.core.statuses import StatusComparison
 from manager.rollouts.core.machine import Verdict
-from manager.rollouts.core.traffic import current_period, is_period_of, is_sticky
+from manager.rollouts.core.traffic import current_period, is_period_of
 from manager.state.objects.rollout import FULL_SHARE, Rollout
-from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, STATUSES
-from skep.api.types.gateway import RequestCount, Side, SideRequestCount
+from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, STATUSES, is_sticky
+from skep.api.types.gateway import RequestCount, SideRequestCount
 from skep.process.times import SECOND_NS
 
 _ZERO_COUNT: Final = RequestCount()
 # Previous instances are remembered, so that a late report from before a restart is not recounted.
 _MAX_INSTANCES_PER_NODE: Final = 3
 
-# The last reported count, by (period, side, whether the request matched a routing rule).
-_ReportedCounts = dict[tuple[str, Side, bool], RequestCount]
+# The last reported count, by (period, field of `RolloutRequestCounts`, whether it is of followers).
+_ReportedCounts = dict[tuple[str, str, bool], RequestCount]
 
 _LATENCY_BATCH_NS: Final = SECOND_NS
 
@@ -48,12 +49,16 @@ class RolloutRequestCounts(Struct):
 
     `canary` and `stable` count the requests that were routed by weight. `matched_canary` and
     `matched_stable` count the requests that matched a header, cookie or preview host.
+    `following_canary` and `following_stable` are the parts of `canary` and `stable` that followed
+    an earlier request to its side.
     """
 
     canary: RequestCount = _ZERO_COUNT
     stable: RequestCount = _ZERO_COUNT
     matched_canary: RequestCount = _ZERO_COUNT
     matched_stable: RequestCount = _ZERO_COUNT
+    following_canary: RequestCount = _ZERO_COUNT
+    following_stable: RequestCount = _ZERO_COUNT
 
     def add(self, other: RolloutRequestCounts) -> None:
         """Add the counts of `other` to these counts."""
@@ -81,17 +86,16 @@ class RequestCounter:
             del instances[next(iter(instances))]
         batches: defaultdict[str, RolloutRequestCounts] = defaultdict(RolloutRequestCounts)
         for entry in counts:
-            key = entry.period, entry.side, entry.is_chosen  # "chosen" means matched by a rule
-            previous = reported.get(key, _ZERO_COUNT)
-            if (
-                entry.count.requests > previous.requests
-                or entry.count.abandoned > previous.abandoned
-            ):
-                delta = compute_increase(entry.count, previous)
-                # Proxies do not read their counters atomically, so a value may briefly decrease.
-                reported[key] = previous + delta
-                field_name = f"matched_{entry.side}" if entry.is_chosen else entry.side
-                setattr(batches[entry.period], field_name, delta)
+            name = f"matched_{entry.side}" if entry.is_chosen else entry.side
+            count, followers = entry.count, None
+            if entry.followers is not None and entry.followers != _ZERO_COUNT:
+                count = compute_increase(count, entry.followers)
+                followers = _advance(reported, (entry.period, name, True), entry.followers)
+            if (delta := _advance(reported, (entry.period, name, False), count)) is not None:
+                setattr(batches[entry.period], name, delta)
+            if followers is not None:
+                parts = {name: followers, f"following_{entry.side}": followers}
+                batches[entry.period].add(RolloutRequestCounts(**parts))
         for period, batch in batches.items():
             self.total.add(batch)
             self.periods[period].add(batch)
@@ -106,6 +110,7 @@ class RequestAnalyzer:
 
     on_increase: called after each report with the node's id and its new requests in each period.
     may_be_undecided: False if the compatibility level lets a step end despite a few bad results.
+    compares_new_users: False if the level treats all requests of a sticky service as followers.
     """
 
     def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
@@ -113,8 +118,10 @@ class RequestAnalyzer:
         self.rollout = rollout
         self.on_increase: Callable[[str, Iterable[RolloutRequestCounts]], None] = lambda *_: None
         self.may_be_undecided = True
+        self.compares_new_users = True
         self._labels = labels
         self._criteria = read_criteria(labels)
+        self._is_sticky = is_sticky(labels)
         self._first_request_ns: int | None = None
         self._reset_comparisons()
         self._start_period()
@@ -153,7 +160,13 @@ class RequestAnalyzer:
         for limit in self._limits:
             if is_warmed_up or not limit.latency_ms:
                 limit.add(canary)
-        self._compare_responses(node_id, batch, now_ns)
+        if self._is_canary_only(batch):
+            self._errors.add_canary_only(batch.canary, self.counter.total.stable)
+            self._statuses.add_canary_only(batch.canary, self.counter.total.stable, now_ns)
+        else:
+            knows_followers = all(entry.followers is not None for entry in rollout_counts)
+            for unit, part in self._split_by_unit(batch, knows_followers=knows_followers).items():
+                self._compare_responses(node_id, unit, part)
         if is_warmed_up:
             self._warm_counts.add(batch)
             self._compare_latency(batch, now_ns)
@@ -214,7 +227,7 @@ class RequestAnalyzer:
             step.stable.requests or step.stable.abandoned
         )
         stable = self.counter.total.stable if is_baseline else step.stable
-        mode = {"is_sticky": is_sticky(self._labels), "is_baseline": is_baseline}
+        mode = {"is_sticky": self._is_sticky, "is_baseline": is_baseline}
         signs = {}
         if ERRORS in compared and doubts.has_more_errors(step.canary, stable, **mode):
             signs[ERRORS] = "fail more often"
@@ -234,14 +247,14 @@ class RequestAnalyzer:
         return doubts.is_slower(canary, stable, is_baseline=is_baseline)
 
     def _reset_comparisons(self) -> None:
-        self._errors = ErrorComparison(is_sticky=is_sticky(self._labels))
-        self._statuses = StatusComparison(is_sticky=is_sticky(self._labels))
+        self._errors = ErrorComparison()
+        self._statuses = StatusComparison()
         self._latency_comparison = LatencyComparison()
 
     def _start_period(self) -> None:
         self._limits = build_limits(self._criteria)
         # Each node's counts accumulate here until they include both canary and stable requests.
-        self._unpaired_batches: dict[str, RolloutRequestCounts] = {}
+        self._unpaired_batches: dict[tuple[str, Unit], RolloutRequestCounts] = {}
         self._latency_batch = RolloutRequestCounts()
         self._warm_counts = RolloutRequestCounts()
         self._latency_due_ns = 0
@@ -250,9 +263,9 @@ class RequestAnalyzer:
     def _apply_labels(self, labels: Mapping[str, str]) -> None:
         """Apply changed labels. Only the checks whose settings have changed are reset."""
         previously_compared = self._criteria.compared
-        has_stickiness_changed = is_sticky(labels) != is_sticky(self._labels)
         self._labels, self._criteria = labels, read_criteria(labels)
-        if has_stickiness_changed or previously_compared != self._criteria.compared:
+        self._is_sticky = is_sticky(labels)
+        if previously_compared != self._criteria.compared:
             self._reset_comparisons()
         existing = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
         self._limits = [
@@ -260,18 +273,32 @@ class RequestAnalyzer:
             for new in build_limits(self._criteria)
         ]
 
-    def _compare_responses(self, node_id: str, batch: RolloutRequestCounts, now_ns: int) -> None:
+    def _split_by_unit(
+        self, batch: RolloutRequestCounts, *, knows_followers: bool
+    ) -> dict[Unit, RolloutRequestCounts]:
+        follower_unit = Unit.USER if self._is_sticky else Unit.PAGE
+        if self._is_sticky and not (knows_followers and self.compares_new_users):
+            return {Unit.USER: batch}
+        followers = RolloutRequestCounts(batch.following_canary, batch.following_stable)
+        if followers.canary == followers.stable == _ZERO_COUNT:
+            return {Unit.REQUEST: batch}
+        others = RolloutRequestCounts(
+            compute_increase(batch.canary, followers.canary),
+            compute_increase(batch.stable, followers.stable),
+        )
+        return {Unit.REQUEST: others, follower_unit: followers}
+
+    def _compare_responses(self, node_id: str, unit: Unit, batch: RolloutRequestCounts) -> None:
         """Compare responses per node, so that a faulty node affects both versions equally."""
-        if self._is_canary_only(batch):
-            self._errors.add_canary_only(batch.canary, self.counter.total.stable)
-            self._statuses.add_canary_only(batch.canary, self.counter.total.stable, now_ns)
-            return
-        pending = self._unpaired_batches.setdefault(node_id, RolloutRequestCounts())
+        pending = self._unpaired_batches.setdefault((node_id, unit), RolloutRequestCounts())
         pending.add(batch)
         if all(count.requests or count.abandoned for count in (pending.canary, pending.stable)):
-            self._errors.add(pending.canary, pending.stable)
-            self._statuses.add(pending.canary, pending.stable)
-            del self._unpaired_batches[node_id]
+            paired = PairedBatch(
+                pending.canary, pending.stable, unit, self.rollout.share / FULL_SHARE
+            )
+            self._errors.add(paired)
+            self._statuses.add(paired)
+            del self._unpaired_batches[node_id, unit]
 
     def _compare_latency(self, batch: RolloutRequestCounts, now_ns: int) -> None:
         """Compare latency across all nodes, in at most one batch per second."""
@@ -316,6 +343,22 @@ class RequestAnalyzer:
         )
         requests = step_counts.canary.requests + matched_requests
         return min([requests, *(limit.requests for limit in self._limits)])
+
+
+def _advance(
+    reported: _ReportedCounts, key: tuple[str, str, bool], count: RequestCount
+) -> RequestCount | None:
+    """Record a cumulative count, and return its increase; None if it has no new request.
+
+    An error that is reported later than its request is part of a later increase.
+    """
+    previous = reported.get(key, _ZERO_COUNT)
+    if count.requests <= previous.requests and count.abandoned <= previous.abandoned:
+        return None
+    delta = compute_increase(count, previous)
+    # Proxies do not read their counters atomically, so a value may briefly decrease.
+    reported[key] = previous + delta
+    return delta
 
 
 def _select_sample(preferred: RequestCount, fallback: RequestCount) -> RequestCount:

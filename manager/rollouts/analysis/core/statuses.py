@@ -1,18 +1,17 @@
 """Canary analysis: compare the rates of HTTP status classes other than 5xx.
 
 A version with missing files, broken logins or a redirect loop is faulty, although it returns no
-5xx. Each class has its own sequential test, as in `comparison.py`. Invalid requests, such as those
+5xx. Each class has its own sequential test, as in `pairing.py`. Invalid requests, such as those
 of a vulnerability scanner, reach stable and canary tasks in proportion to their weights, so they do
 not bias the comparison.
 """
 
 from __future__ import annotations
 
-from math import inf
 from typing import Final
 
 from manager.rollouts.analysis.core.comparison import to_check_state
-from manager.rollouts.analysis.core.evidence import EValue
+from manager.rollouts.analysis.core.pairing import Hits, PairedBatch, PairedTest
 from manager.rollouts.analysis.core.results import CheckResult
 from skep.api.labels.table.rollout_requests import STATUSES
 from skep.api.types.gateway import RequestCount, StatusClass
@@ -36,9 +35,7 @@ _STATUS_CLASS_NAMES: Final = {
 _THRESHOLD: Final = 10_000.0
 """Limits the combined false positive rate of the four tests to 0.04 %."""
 _MIN_HITS: Final = 10
-# Sticky sessions need a wider margin: all errors of a misbehaving client hit the same version.
 STICKY_MARGIN: Final = 0.2
-_STICKY_MAX_GAIN: Final = 1.0
 _MIN_BASELINE_RESPONSES: Final = 20
 _MIN_OUTAGE_NS: Final = 3 * SECOND_NS
 
@@ -49,10 +46,10 @@ class StatusComparison:
     Nodes before release 0.4.0 report no status classes, so their requests are ignored.
     """
 
-    def __init__(self, *, is_sticky: bool) -> None:
-        self._is_sticky = is_sticky
-        max_gain = _STICKY_MAX_GAIN if is_sticky else inf
-        self._tests = {kind: EValue(max_gain, _THRESHOLD) for kind in MARGINS}
+    def __init__(self) -> None:
+        self._tests = {
+            kind: PairedTest(margin, STICKY_MARGIN, _THRESHOLD) for kind, margin in MARGINS.items()
+        }
         self._canary = self._stable = RequestCount()
         self._canary_only_since_ns: int | None = None
         self._is_outage = False
@@ -67,16 +64,15 @@ class StatusComparison:
         """Whether the canary returns some status class significantly more often."""
         return self._is_outage or bool(self._list_failing_classes())
 
-    def add(self, canary: RequestCount, stable: RequestCount) -> None:
+    def add(self, batch: PairedBatch) -> None:
         """Add a batch that contains both canary and stable requests."""
+        canary, stable = batch.canary, batch.stable
         responses, stable_responses = sum(canary.statuses), sum(stable.statuses)
         if not responses or not stable_responses:
             return
         for kind, test in self._tests.items():
-            margin = STICKY_MARGIN if self._is_sticky else MARGINS[kind]
-            hits = canary.count_status(kind)
-            trials = hits + stable.count_status(kind) + margin * stable_responses
-            test.add(hits, trials, responses / (responses + stable_responses))
+            hits, stable_hits = canary.count_status(kind), stable.count_status(kind)
+            test.add(batch, Hits(hits, responses), Hits(stable_hits, stable_responses))
         self._canary += RequestCount(statuses=canary.statuses)
         self._stable += RequestCount(statuses=stable.statuses)
 

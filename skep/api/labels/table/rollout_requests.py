@@ -10,8 +10,9 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Prerequisite, requires_opt_in
-from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.row import Access, Label, Labels, Prerequisite, requires_opt_in
+from skep.api.labels.table.http import HTTP_STICKY, HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import FULL_SHARE, NEEDS_STRATEGY, ROLLOUTS, STORED_OFF_WORDS
 from skep.api.labels.value_types import (
     MAX_COUNT,
@@ -132,9 +133,12 @@ ROLLOUT_STICKY: Final = Label(
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
-    default="false",
+    default_note="only a page's assets stay on its version",
     needs=_NEEDS_HTTP_ROLLOUT,
-    help="Keeps each user on one version, using Skep's cookie or your own cookie or header.",
+    help=(
+        "Keeps each user on one version, using Skep's cookie or your own cookie or header. "
+        "`false` shares every request, and sets no cookie."
+    ),
 )
 ROLLOUT_COMPARE: Final = Label(
     name="skep.rollout.compare",
@@ -204,3 +208,18 @@ ROLLOUT_WARM_UP: Final = Label(
     ),
     help="How long latency is ignored after a step's first request.",
 )
+
+
+def is_sticky(labels: Labels) -> bool:
+    """Return whether a service's rollouts keep each user on one version."""
+    try:
+        return HTTP_STICKY.read(labels) or bool(
+            ROLLOUT_STICKY.parse_text(labels.get(ROLLOUT_STICKY.name, "off"))
+        )
+    except InvalidSpec:  # assume sticky sessions, for which the analysis has wider margins
+        return True
+
+
+def keeps_assets(labels: Labels) -> bool:
+    """Return whether a service leaves it to its rollouts to keep assets with their page."""
+    return not HTTP_STICKY.read(labels) and not ROLLOUT_STICKY.is_set(labels)

@@ -54,8 +54,8 @@ class SkippingClock(SystemClock):
 class GatewayHarness:
     """The proxy, a keep-alive client, and tasks that respond with their names.
 
-    Paths of tasks: /status/N, /headers, /peer, /cookie, /upload, /hold (until `release`), /drop,
-    /events, /socket.
+    Paths of tasks: /status/N, /headers, /peer, /cookie, /page, /upload, /hold (until `release`),
+    /drop, /events, /socket.
     """
 
     def __init__(self, directory: Path, namespace: Path) -> None:
@@ -173,6 +173,8 @@ class GatewayHarness:
                 response.text = str(request.transport.get_extra_info("peername"))
             case ["cookie"]:
                 response.set_cookie("session", "1")
+            case ["page"]:
+                response.content_type = "text/html"
             case ["upload"]:
                 response.text = str(sum([len(chunk) async for chunk in request.content.iter_any()]))
             case ["hold"]:

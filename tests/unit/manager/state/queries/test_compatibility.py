@@ -161,6 +161,33 @@ async def test_broken_responses_count_from_their_level_on(level, counts) -> None
         assert route.counts_broken_responses is counts
 
 
+@pytest.mark.parametrize(
+    ("level", "labels", "keeps_assets"),
+    [
+        (CompatibilityLevel.V0_6, {}, True),
+        (CompatibilityLevel.V0_6, {"skep.rollout.sticky": "false"}, False),
+        (CompatibilityLevel.V0_6, {"skep.rollout.sticky": "true"}, False),
+        (CompatibilityLevel.V0_6, {"skep.http.sticky": "true"}, False),
+        (CompatibilityLevel.V0_5, {}, False),
+    ],
+)
+async def test_assets_follow_their_page_by_the_level_unless_a_label_decides(
+    level, labels, keeps_assets
+) -> None:
+    labels = {"skep.http.port": "80", "skep.rollout.strategy": "canary"} | labels
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, level)
+        service_id = await cluster.create(replace(rollout_spec("old"), Labels=labels))
+        await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
+        await cluster.change(service_id, replace(rollout_spec("new"), Labels=labels))
+        await cluster.settle(lambda: "new" in images(cluster, service_id))
+        network = Network(id="n", spec=NetworkSpec(Name="front"))
+
+        route = build_route(cluster.store.view(), cluster.service(service_id), network, ())
+
+        assert route.split.keeps_assets is keeps_assets
+
+
 def test_retry_label_is_refused_if_invalid_but_ignored_if_an_older_release_stored_it() -> None:
     labels = {"skep.http.port": "80", "skep.http.retry": "3"}
 

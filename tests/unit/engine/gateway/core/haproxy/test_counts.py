@@ -21,9 +21,26 @@ def test_errors_include_5xx_from_tasks_and_haproxy_and_dropped_requests() -> Non
 
     assert parse_counts(REQUESTS, ANSWERS, {"web"}) == (
         SideRequestCount(
-            service_id="web", period="p", side=Side.CANARY, is_chosen=True, count=count
+            service_id="web",
+            period="p",
+            side=Side.CANARY,
+            is_chosen=True,
+            count=count,
+            followers=RequestCount(),
         ),
     )
+
+
+def test_followers_are_a_part_of_their_sides_count() -> None:
+    answers = """
+0x1: key=t:a:1:h1/0-200/web/p/stable use=0 exp=0 gpc0=0 conn_cnt=2 gpc1=2
+0x2: key=t:a:1:h1/0-200/web/p/stable+ use=0 exp=0 gpc0=1 conn_cnt=5 gpc1=5
+"""
+
+    (row,) = parse_counts("", answers, {"web"})
+
+    assert (row.side, row.count.requests, row.count.errors) == (Side.STABLE, 7, 1)
+    assert row.followers == RequestCount(5, 1, (5,), 0, (5,))
 
 
 def test_only_rows_of_services_without_a_split_are_cleared() -> None:

@@ -268,6 +268,24 @@ def test_an_error_count_that_rises_and_falls_is_not_added_up() -> None:
     assert canary.analyzer.counter.total.canary == RequestCount(190, 1)
 
 
+def test_version_whose_errors_are_reported_after_their_requests_fails() -> None:
+    canary = Canary(50)
+    for number in range(1, 10):
+        sides = {
+            Side.CANARY: RequestCount(3 * number, 3 * number - 3),
+            Side.STABLE: RequestCount(3 * number),
+        }
+        counts = [
+            SideRequestCount(
+                service_id="web", period=current_period(canary.rollout), side=side, count=count
+            )
+            for side, count in sides.items()
+        ]
+        canary.analyzer.add("0", "first", counts, 0)
+
+    assert canary.analyzer.describe_failure().startswith("errors: ")
+
+
 @pytest.mark.parametrize("fields", [{"attempt_started_ns": 7}, {"canary": 4}, {"canary": 22}])
 @pytest.mark.parametrize("has_new_leader", [False, True])
 def test_a_failure_does_not_count_after_a_resume_or_retry(
