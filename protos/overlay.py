@@ -161,6 +161,7 @@ def _service_to_wire(service: OverlayService) -> overlay_pb2.ServiceEndpoint:
         group=wire_group,
         local_only=service.is_local_only,
         health_port=service.health_port,
+        drain_seconds=service.drain_s,
         http=b"" if is_hidden else route,
         guarded_http=route if is_hidden else b"",
     )
@@ -201,6 +202,7 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
         is_local_only=service.local_only,
         health_port=service.health_port,
         http=route,
+        drain_s=service.drain_seconds,
     )
 
 

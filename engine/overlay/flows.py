@@ -37,7 +37,7 @@ from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SYSTEM_SANDBOXE
 from engine.overlay.core.mesh import Port
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import FlowTarget
-from skep.api.types.overlay import Member
+from skep.api.types.overlay import Member, OverlayService
 
 log = structlog.get_logger(__name__)
 
@@ -73,12 +73,13 @@ def retire_targets(
     network_id: str,
     previous: Mapping[str, Mapping[str, int]],
     current: Mapping[str, Mapping[str, int]],
+    services: Iterable[OverlayService],
 ) -> None:
-    """Retire the targets that left their services. `previous` and `current` are keyed by VIP."""
+    """Retire the targets that left these services. `previous` and `current` are keyed by VIP."""
     old_targets = {target for targets in previous.values() for target in targets}
     new_targets = {target for targets in current.values() for target in targets}
     _retire(env, (FlowTarget(network_id, address) for address in old_targets - new_targets))
-    track_zero_weights(env, network_id, old_targets - new_targets, current.values())
+    _track_zero_weights(env, network_id, old_targets - new_targets, current, services)
     env.state.cancel_expiry(FlowTarget(network_id, address) for address in new_targets)
 
 
@@ -267,33 +268,39 @@ async def _delete_in_namespaces(
 # reset. Direct connections to a task's IP (preview traffic, Prometheus, HTTP gateway) stay open.
 
 GRACE_PERIOD_TICKS: Final = 5
-"""The grace period for in-flight requests, counted in `reset_zero_weight_connections` calls.
+"""The shortest grace period for in-flight requests, in `reset_zero_weight_connections` calls.
 
-The agent calls that function once per second.
+The agent calls that function once per second. A service's `drain_s` lengthens the period.
 """
 
 
-def track_zero_weights(
-    env: OverlayEnv, network_id: str, removed: Iterable[str], weights: Iterable[Mapping[str, int]]
+def _track_zero_weights(
+    env: OverlayEnv,
+    network_id: str,
+    removed: Iterable[str],
+    weights: Mapping[str, Mapping[str, int]],
+    services: Iterable[OverlayService],
 ) -> None:
     """Track the targets whose weight is 0, and stop tracking the `removed` addresses."""
-    ages = env.state.zero_weight_ages
+    ticks_left = env.state.zero_weight_ticks_left
     for address in removed:
-        ages.pop(FlowTarget(network_id, address), None)
-    for targets in weights:
+        ticks_left.pop(FlowTarget(network_id, address), None)
+    drains_s = {vip: service.drain_s for service in services for vip in service.addresses}
+    for vip, targets in weights.items():
+        grace_ticks = max(GRACE_PERIOD_TICKS, drains_s[vip])
         for address, weight in targets.items():
             if not weight:
-                ages.setdefault(FlowTarget(network_id, address), 0)
-            elif ages:
-                ages.pop(FlowTarget(network_id, address), None)
+                ticks_left.setdefault(FlowTarget(network_id, address), grace_ticks)
+            elif ticks_left:
+                ticks_left.pop(FlowTarget(network_id, address), None)
 
 
 async def reset_zero_weight_connections(env: OverlayEnv) -> None:
     """Reset the connections to targets whose grace period has just expired."""
     expired: dict[str, set[str]] = {}
-    for target, age in env.state.zero_weight_ages.items():
-        env.state.zero_weight_ages[target] = age + 1
-        if age == GRACE_PERIOD_TICKS:
+    for target, ticks in env.state.zero_weight_ticks_left.items():
+        env.state.zero_weight_ticks_left[target] = ticks - 1
+        if not ticks:
             expired.setdefault(target.network_id, set()).add(target.address)
     for network_id, addresses in expired.items():
         await _reset_on_network(env, network_id, addresses)

@@ -162,7 +162,7 @@ async def set_services(
                 net_state.services[service_id] = service
                 new_targets |= targets_by_address(service, net_state.members)
         env.state.notify_routes_changed(net_state)
-        retire_targets(env, network_id, old_targets, new_targets)
+        retire_targets(env, network_id, old_targets, new_targets, filter(None, changes.values()))
         # Store all services before computing their usable targets, because during a rollout the
         # result also depends on the canary service.
         for service_id in changes:
@@ -218,7 +218,8 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Sequence[Target
                 replaced_ids.add(service_id)
         replaced_targets = _usable_targets_by_vip(net_state, replaced_ids)
         env.state.notify_routes_changed(net_state)
-        retire_targets(env, network_id, removed_targets, new_targets)
+        services = filter(None, map(net_state.services.get, changed_ids))
+        retire_targets(env, network_id, removed_targets, new_targets, services)
         weights = {
             vip: {**removed_targets.get(vip, {}), **new_targets.get(vip, {})}
             for vip in removed_targets | new_targets

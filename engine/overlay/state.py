@@ -269,8 +269,8 @@ class OverlayState:
         # (deleted). See `flows.py`.
         self.retired_ages: dict[FlowTarget, int] = {}
         self.deleted_ages: dict[FlowTarget, int] = {}
-        # The number of `reset_zero_weight_connections` calls since a target's weight became 0.
-        self.zero_weight_ages: dict[FlowTarget, int] = {}
+        # The number of `reset_zero_weight_connections` calls until a target with weight 0 is reset.
+        self.zero_weight_ticks_left: dict[FlowTarget, int] = {}
         # The roles of this node's members of replication groups, by task id, as the agent probes.
         self.local_roles: dict[str, RoleSample] = {}
         # The previous daemon's choices, until their groups are known again.
@@ -333,9 +333,9 @@ class OverlayState:
         """Drop the state of a network, if any."""
         self._networks.pop(network_id, None)
         self.changed.set()
-        self.zero_weight_ages = {
-            target: age
-            for target, age in self.zero_weight_ages.items()
+        self.zero_weight_ticks_left = {
+            target: ticks
+            for target, ticks in self.zero_weight_ticks_left.items()
             if target.network_id != network_id
         }
         targets = *self.retired_ages, *self.deleted_ages

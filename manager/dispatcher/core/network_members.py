@@ -19,6 +19,7 @@ from manager.dispatcher.core.member_names import get_primary_names, has_slot_nam
 from manager.dispatcher.core.port_moves import select_targets, with_former_ports
 from manager.gateway.core.routes import build_route
 from manager.rollouts.core.traffic import (
+    compute_drain_s,
     compute_target_weights,
     get_side_name_and_tasks,
     split_side_id,
@@ -148,6 +149,7 @@ def build_overlay_service(
         health_port=health_port(service.spec) if is_ingress else 0,
         http=route,
         group=group,
+        drain_s=compute_drain_s(view, service) if has_rollout else 0,
     )
     return with_former_ports(overlay_service, former) if former else overlay_service
 

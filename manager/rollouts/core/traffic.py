@@ -17,7 +17,9 @@ from manager.state.core.query import View
 from manager.state.objects.rollout import FULL_SHARE, Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout, is_kept_for_inspection
+from skep.api.behavior_changes.v0_6 import DRAINED_SWITCHES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.rollout_requests import (
     ROLLOUT_COOKIE,
@@ -27,6 +29,7 @@ from skep.api.labels.table.rollout_requests import (
 )
 from skep.api.types.gateway import Split
 from skep.api.types.overlay import canary_side_id
+from skep.process.times import SECOND_NS
 
 _SEPARATOR: Final = "+"
 _STABLE: Final = "old"  # the suffix of the stable side's id, which is sent to the nodes
@@ -35,6 +38,8 @@ _MAX_TOTAL_WEIGHT: Final = 5100
 _MAX_MEAN_WEIGHT: Final = 5
 """Large services may exceed `_MAX_TOTAL_WEIGHT`, up to this mean weight per task."""
 _TOLERANCE: Final = 0.002
+_MIN_DRAIN_S: Final = 30  # as long as the gateway waits for a stopping task's requests
+_MAX_DRAIN_S: Final = 2**32 - 1  # the range of the message's field
 
 
 def compute_target_weights(
@@ -51,6 +56,19 @@ def compute_target_weights(
         effective_share(rollout, stable_count), canary_count, stable_count
     )
     return {task.id: canary_weight if task.id in canary_ids else stable_weight for task in targets}
+
+
+def compute_drain_s(view: View, service: Service) -> int:
+    """Return how long open connections may stay with the tasks that have lost their traffic.
+
+    Only a switch to the new tasks drains. Clients must leave a failed version at once.
+    """
+    rollout = active_rollout(view, service.id)
+    if rollout is None or rollout.share < FULL_SHARE or is_change_disabled(view, DRAINED_SWITCHES):
+        return 0
+    container = service.spec.TaskTemplate.ContainerSpec
+    grace_ns = (container.StopGracePeriod if container else None) or 0
+    return min(max(grace_ns // SECOND_NS, _MIN_DRAIN_S), _MAX_DRAIN_S)
 
 
 def effective_share(rollout: Rollout, stable_count: int) -> int:

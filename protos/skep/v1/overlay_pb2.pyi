@@ -190,7 +190,7 @@ class Member(_message.Message):
     def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., node_address: _Optional[str] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
-    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http", "limited_ports", "guarded_http", "guarded_ports", "group")
+    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http", "limited_ports", "guarded_http", "guarded_ports", "group", "drain_seconds")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
@@ -203,6 +203,7 @@ class ServiceEndpoint(_message.Message):
     GUARDED_HTTP_FIELD_NUMBER: _ClassVar[int]
     GUARDED_PORTS_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_SECONDS_FIELD_NUMBER: _ClassVar[int]
     id: str
     names: _containers.RepeatedScalarFieldContainer[str]
     addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -215,7 +216,8 @@ class ServiceEndpoint(_message.Message):
     guarded_http: bytes
     guarded_ports: _containers.RepeatedCompositeFieldContainer[Port]
     group: ReplicationGroup
-    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ..., limited_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., guarded_http: _Optional[bytes] = ..., guarded_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., group: _Optional[_Union[ReplicationGroup, _Mapping]] = ...) -> None: ...
+    drain_seconds: int
+    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ..., limited_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., guarded_http: _Optional[bytes] = ..., guarded_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., group: _Optional[_Union[ReplicationGroup, _Mapping]] = ..., drain_seconds: _Optional[int] = ...) -> None: ...
 
 class ReplicationGroup(_message.Message):
     __slots__ = ("member_ids", "primary_id", "targets")

@@ -89,3 +89,9 @@ NEW_STICKY_USERS: Final = _gated(
     "is compared with the usual margins",
     affects=services(predicates.has_sticky_rollouts),
 )
+DRAINED_SWITCHES: Final = _gated(
+    "an open connection to an old task when a rollout reaches 100 %, outside the gateway",
+    "is reset after about six seconds",
+    "is reset after 30 seconds, or after a longer stop grace period",
+    affects=services(predicates.has_rollouts),
+)

@@ -62,6 +62,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     health_port:   the port on which each node reports its number of local targets; 0 for none.
     http:          a route that the gateway serves; nodes without a gateway use the weights.
     group:         if set, only its primary gets connections, and `targets` serve `tasks.NAME`.
+    drain_s:       how long connections to targets with weight 0 stay open; at least a few seconds.
     """
 
     id: str
@@ -74,6 +75,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     health_port: int = 0
     http: HttpRoute | None = None
     group: OverlayGroup | None = None
+    drain_s: int = 0
 
     def is_guarded_port(self, port: PortConfig) -> bool:
         """Return whether a published port has a guard, so that only the gateway may serve it."""

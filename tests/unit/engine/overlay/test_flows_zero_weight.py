@@ -13,8 +13,10 @@ from tests.unit.engine.overlay.test_flows import BOX, env
 __all__ = ["env"]
 
 
-async def set_weights(env, **targets):
-    service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets=targets)
+async def set_weights(env, drain_s=0, **targets):
+    service = OverlayService(
+        id="web", names=("web",), addresses=("10.0.7.100",), targets=targets, drain_s=drain_s
+    )
     await set_services(env, "shop", {"web": service})
 
 
@@ -33,6 +35,24 @@ async def test_connections_are_reset_once_after_the_grace(env):
 
     assert await resets_after(env, 1) == [(BOX, "10.0.7.4")]
     assert await resets_after(env, 3 * GRACE_PERIOD_TICKS) == [(BOX, "10.0.7.4")]
+
+
+async def test_old_tasks_keep_their_connections_for_the_drain_time(env):
+    await set_weights(env, t1=0, t2=1)
+    await set_weights(env, drain_s=30, t1=1, t2=0)
+
+    assert await resets_after(env, 30) == []
+    assert await resets_after(env, 1) == [(BOX, "10.0.7.4")]
+
+
+async def test_rollback_during_the_drain_time_resets_the_new_tasks_after_the_short_grace(env):
+    await set_weights(env, drain_s=30, t1=0, t2=1)
+    await resets_after(env, 10)
+
+    await set_weights(env, t1=1, t2=0)
+
+    assert await resets_after(env, GRACE_PERIOD_TICKS + 1) == [(BOX, "10.0.7.4")]
+    assert await resets_after(env, 30) == [(BOX, "10.0.7.4")]
 
 
 async def test_canary_without_a_weight_joins_its_route_but_not_dns(env):

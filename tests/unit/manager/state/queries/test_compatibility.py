@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
+from manager.dispatcher.core.network_members import build_overlay_service
 from manager.gateway.core.drain import compute_drain_policy
 from manager.gateway.core.routes import build_route
 from manager.orchestrator.service_views import build_service_view
@@ -24,6 +25,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.rollout import RolloutState
 from manager.state.queries.compatibility import get_level, raise_schema_and_keep_level
 from manager.swarm.update import set_level
+from protos.overlay import from_wire, to_wire
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
@@ -31,6 +33,7 @@ from skep.api.labels.check import MistypedLabel, check_labels
 from skep.api.labels.http import HttpSettings, http_settings
 from skep.api.labels.row import LabelScope
 from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster
@@ -186,6 +189,42 @@ async def test_assets_follow_their_page_by_the_level_unless_a_label_decides(
         route = build_route(cluster.store.view(), cluster.service(service_id), network, ())
 
         assert route.split.keeps_assets is keeps_assets
+
+
+@pytest.mark.parametrize(
+    ("level", "grace_s", "drain_s"),
+    [
+        (CompatibilityLevel.V0_6, 10, 30),
+        (CompatibilityLevel.V0_6, 90, 90),
+        (CompatibilityLevel.V0_5, 90, 0),
+    ],
+)
+async def test_nodes_drain_connections_only_after_a_switch(level, grace_s, drain_s) -> None:
+    def build_spec(image):
+        spec = rollout_spec(image, strategy="blue-green", steps="0:pause,100")
+        container = replace(spec.TaskTemplate.ContainerSpec, StopGracePeriod=grace_s * 10**9)
+        return replace(spec, TaskTemplate=replace(spec.TaskTemplate, ContainerSpec=container))
+
+    def read_drain_s():
+        view, network = cluster.store.view(), Network(id="n", spec=NetworkSpec(Name="front"))
+        service = build_overlay_service(view, network, service_id, cluster.running(service_id))
+        update = OverlayUpdate(networks=(NetworkUpdate(network_id="n", services=(service,)),))
+        return from_wire(to_wire(update)).networks[0].services[0].drain_s
+
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, level)
+        service_id = await cluster.create(build_spec("old"))
+        await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
+        await cluster.change(service_id, build_spec("new"))
+        await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
+        assert read_drain_s() == 0
+
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.PROMOTE)
+        await cluster.settle(lambda: rollout(cluster, service_id).share == 100)
+        assert read_drain_s() == drain_s
+
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
+        assert read_drain_s() == 0
 
 
 def test_retry_label_is_refused_if_invalid_but_ignored_if_an_older_release_stored_it() -> None:
