@@ -17,7 +17,6 @@ from manager.loops.delay_queue import DelayQueue
 from manager.orchestrator.claims.core.consumers import list_claim_services
 from manager.orchestrator.core.actions import Action
 from manager.orchestrator.core.apply_actions import apply_actions
-from manager.orchestrator.core.database_passwords import list_client_ids
 from manager.orchestrator.core.dependencies import Dependents
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
@@ -66,7 +65,6 @@ from manager.state.queries.task_groups import list_slot_tasks
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.ids import new_object_id
-from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.services import REBALANCE
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationKind
@@ -116,6 +114,8 @@ class OrchestrateLoop:
         self._node_dependent_ids: set[str] = set()
         self._data_dependent_ids: set[str] = set()
         self._draining_service_ids: set[str] = set()
+        # The services that wait for another's update. They need not name it as a dependency.
+        self._update_dependent_ids: set[str] = set()
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
@@ -141,7 +141,7 @@ class OrchestrateLoop:
             case Service() as service:
                 self._dependents.track(service)
                 self._enqueue((service.id, *self._dependents.find(service.spec.Name)))
-                self._enqueue(self._data_dependent_ids)
+                self._enqueue((*self._data_dependent_ids, *self._update_dependent_ids))
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
             case Claim() as claim:  # moving or releasing a claim may have stopped its tasks
@@ -204,6 +204,7 @@ class OrchestrateLoop:
             self._queue.add(service_id)  # it may have changed since it was planned
         elif is_scaled_to_zero(self._store.view(), service_id):
             self._data_dependent_ids.discard(service_id)
+            self._update_dependent_ids.discard(service_id)
             self._forget(service_id)
             return []
         else:
@@ -254,6 +255,9 @@ class OrchestrateLoop:
         self._data_dependent_ids.discard(service_id)
         if view.waits_for_data:
             self._data_dependent_ids.add(service_id)
+        self._update_dependent_ids.discard(service_id)
+        if view.waits_for_update or view.waits_for_rollout:
+            self._update_dependent_ids.add(service_id)
         stored = self._store.view().services.get(service_id)
         if stored is None and not view.tasks and view.omitted is None:
             return []
@@ -322,8 +326,7 @@ class OrchestrateLoop:
         )
         if index is not None and len(index.changed) == MAX_SLOTS_PER_PASS:
             self._queue.add(service_id)  # refresh now, so that the next real change is not delayed
-        if DATABASE.is_set(task.service_labels):
-            self._enqueue(list_client_ids(self._store.view(), task))
+        self._enqueue(self._update_dependent_ids)
         if self._dependents:
             if _may_unblock_dependents(event.old, task):
                 self._enqueue(self._dependents.find(task.service_name))

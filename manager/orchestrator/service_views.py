@@ -11,11 +11,7 @@ from manager.orchestrator.claims.core.same_node import is_member, list_member_cl
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.database_passwords import is_locked_out
-from manager.orchestrator.core.dependencies import (
-    find_unrecorded_release,
-    find_wait,
-    list_unstarted_versions,
-)
+from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.exclusive_jobs import describe_earlier_attempt, is_exclusive_job
 from manager.orchestrator.core.failed_rotations import find_working_versions
@@ -23,8 +19,10 @@ from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import OmittedSlots
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
 from manager.orchestrator.core.readiness import choose_check
+from manager.orchestrator.core.rollout_order import find_rollout_limit
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.stand_ins import allows_stand_ins
+from manager.orchestrator.core.started_releases import find_unrecorded_release
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.clients import waits_for_clients
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
@@ -80,7 +78,7 @@ def build_service_view(
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
     has_dependencies = DEPENDS_ON.is_set(service.spec.Labels) and not service.is_removed
     wait = find_wait(view, service)
-    held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
+    held_versions = wait.held_versions
     if earlier_attempt := describe_earlier_attempt(view, service):
         held_versions = frozenset(task.spec_version for task in tasks)
     dissolution = service.group and explain_dissolution_wait(read_group(view, service, 0))
@@ -101,9 +99,9 @@ def build_service_view(
         unmet_dependencies=earlier_attempt or wait.reason or dissolution or "",
         waits_for_down_node=wait.is_for_node,
         waits_for_data=wait.is_for_data,
-        waits_for_password=wait.is_for_password,
+        waits_for_update=bool(wait.awaited_id),
+        held_versions=held_versions,
         is_locked_out=stable is not None and _has_locked_out_task(view, tasks),
-        held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,
         stable=stable,
@@ -136,6 +134,10 @@ def build_service_view(
         and all(allows_stand_ins(version.spec) for version in (service, stable) if version),
         is_exclusive_job=is_exclusive_job(view, service),
         waits_for_attempt=bool(earlier_attempt),
+        waits_for_rollout=rollout is not None
+        and rollout.is_global
+        and rollout.state is RolloutState.STARTING
+        and any(find_rollout_limit(view, service, rollout)),
         moving_task_ids=frozenset(t.id for t in tasks if service.group and _is_moving(view, t)),
         waits_only_for_group=bool(dissolution) and not wait.reason,
         omitted=omitted,

@@ -15,6 +15,7 @@ from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import get_side_key
 from manager.orchestrator.core.failures import ReleaseContext, record_slots
 from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.rollout_order import find_rollout_limit
 from manager.orchestrator.loop import is_equivalent_for_tasks
 from manager.releases.evidence import ReleaseEvidence
 from manager.releases.judge import judge
@@ -41,6 +42,7 @@ from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import group_tasks, select_slots
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
+from skep.api.labels.table.services import DEPENDS_ON
 from skep.api.types.tasks import Placement, TaskState
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
@@ -93,9 +95,11 @@ class RolloutLoop:
             case Task(service_id=service_id) as task:
                 if service_id in self._active_service_ids and _may_change_counts(event, task):
                     self._queue.add(service_id)
-            case Service(id=service_id):
+            case Service(id=service_id) as service:
                 if service_id in self._active_service_ids:
                     self._queue.add(service_id)
+                if event.old is not None and event.old.update_status != service.update_status:
+                    self._enqueue_clients()
             case Rollout(id=service_id) as rollout:
                 if rollout.is_finished or event.action is Action.REMOVE:
                     self._active_service_ids.pop(service_id, None)
@@ -108,6 +112,12 @@ class RolloutLoop:
             case _:
                 for service_id in self._active_service_ids:
                     self._queue.add(service_id)
+
+    def _enqueue_clients(self) -> None:
+        """Enqueue the rollouts that may follow another service's update."""
+        for service in filter(None, map(self._store.view().services.get, self._active_service_ids)):
+            if DEPENDS_ON.is_set(service.spec.Labels):
+                self._queue.add(service.id)
 
     async def reconcile(self) -> float:
         """Advance the rollouts that are due."""
@@ -139,7 +149,8 @@ class RolloutLoop:
         may_end = rollout.steps[rollout.step].hold_ns == 0 or has_step_elapsed(rollout, now_ns)
         blocker = find_blocker(view, rollout, now_ns) if may_end else ""
         counts = count_tasks(view, rollout, now_ns)
-        counts = replace(counts, requests=request_verdict, blocker=blocker)
+        limit = find_rollout_limit(view, view.services.require(service_id), rollout)
+        counts = replace(counts, requests=request_verdict, blocker=blocker, limit=limit)
         counts = replace(counts, is_routing_pending=self._routing.is_pending(rollout, counts))
         advanced, due_ns = advance(rollout, counts, now_ns)
         self._queue.cool_down(service_id, started_s, self._clock.now_s())

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.rollout_order import find_rollout_limit
 from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
 from manager.rollouts.collector import get_rollout_metrics
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
@@ -23,8 +24,15 @@ from manager.rollouts.env import RolloutsEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.objects.service import Service
 from manager.state.queries.releases import find_release
-from manager.state.queries.rollouts import describe_for_user, is_halted, is_latest_update
+from manager.state.queries.rollouts import (
+    WAITING_FOR_DEPENDENCY,
+    awaits_dependency,
+    describe_for_user,
+    is_halted,
+    is_latest_update,
+)
 from manager.state.queries.task_state import keeps_running
 from manager.state.refs import resolve_service
 from skep.api.errors import Conflict, NotFound
@@ -127,7 +135,7 @@ async def control_rollout(
     only one of two concurrent promotions succeeds.
     state_id: the expected `StateID`, if any. Unlike the step, it also changes when a check fails.
     Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, UnseenRolloutState,
-             SmokeTestIncomplete, ReleaseFailing.
+             SmokeTestIncomplete, ReleaseFailing, Conflict.
     """
 
     def change(tx: Transaction) -> None:
@@ -148,10 +156,18 @@ async def control_rollout(
             check_smoke_test_passed(tx, rollout)
         if updated.step > rollout.step or updated.state is RolloutState.COMPLETED:
             check_release(tx, rollout, command)
+        if updated.state is RolloutState.COMPLETED:
+            _check_dependencies(tx, service, rollout)
         store_rollout(tx, updated)
 
     await env.store.update(change)
     return inspect_rollout(env, ref)
+
+
+def _check_dependencies(tx: Transaction, service: Service, rollout: Rollout) -> None:
+    """Keep the stable tasks for as long as a dependency may still return to its old version."""
+    if wait := find_rollout_limit(tx, service, rollout).wait:
+        raise Conflict(f"cannot complete the rollout, which {WAITING_FOR_DEPENDENCY} {wait}")
 
 
 class StaleRollout(Conflict):
@@ -200,6 +216,7 @@ def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
         StableTasks=sum(map(keeps_running, stable_tasks)),
         NewTasks=sum(map(keeps_running, canary_tasks)),
         IsHalted=is_halted(rollout),
+        FollowsDependency=awaits_dependency(rollout),
         IsOutdated=not is_latest_update(service, rollout),
         StateID=compute_state_id(rollout, metrics.checks) if view.schema >= STATE_ID_SCHEMA else "",
         NotificationError=rollout.notify_error,

@@ -18,10 +18,6 @@ class Fault:
         return re.match(self.symptom, problem, re.DOTALL) is not None
 
 
-DEPENDENCY_IS_OLD_TASK = Fault(
-    "`depends_on` counts the database's old task, which the same deploy is about to stop",
-    r"sound command failed: \$ skep deploy.*_web.*(connection refused|authentication failed)",
-)
 URL_IS_NOT_ROTATED = Fault(
     "a rotation knows only the clients with the same secret, and none with the password in a URL",
     r"no write works: (the connections were renewed|`skep secret rotate \w+_db_password)",

@@ -16,8 +16,10 @@ from msgspec.structs import replace
 
 from manager.dispatcher.core.network_members import build_overlay_service
 from manager.orchestrator.core.actions import Action
-from manager.orchestrator.core.dependencies import has_started, meets_condition
+from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.reconcile import reconcile
+from manager.orchestrator.core.started_releases import has_started
+from manager.orchestrator.core.update_state import count_ready_new_tasks, has_begun, is_changing
 from manager.orchestrator.service_views import build_service_view
 from manager.rollouts.core.crashes import judge_crashes
 from manager.rollouts.core.machine import InvalidTransition, RolloutCommand
@@ -190,6 +192,7 @@ def judge_service(cluster: Operator) -> list[object]:
         judge_crashes(view, revision, service, now_ns),
         rollout and (count_tasks(view, rollout, now_ns), describe_wait(view, service, rollout)),
         has_started(view, service),
+        *(query(view, service) for query in (count_ready_new_tasks, has_begun, is_changing)),
         *(meets_condition(view, service, condition) for condition in Condition),
     ]
 
@@ -200,7 +203,9 @@ def judge_from_all_tasks(cluster: Operator) -> list[object]:
 
     with (
         mock.patch(_UNCACHED_SIZE, math.inf),
-        mock.patch("manager.stacks.core.task_progress.sample_job_slots", return_value=(None, 0)),
+        mock.patch(
+            "manager.stacks.progress.task_progress.sample_job_slots", return_value=(None, 0)
+        ),
         mock.patch("manager.rollouts.loop.get_side_key", lambda task, _: task.id),
         mock.patch("manager.rollouts.loop.select_slots", select_all),
         mock.patch("manager.rollouts.core.crashes.select_slots", select_all),

@@ -15,7 +15,8 @@ A *slot* is the position of one replica, and holds its current and past tasks.
     failover.py  anchors.py                handle tasks that still serve traffic on a down node
     stand_ins.py                           covers for the stateless tasks of a silent node
     exclusive_jobs.py                      keeps the attempts of a migration from overlapping
-    dependencies.py                        implements the label `skep.depends_on`
+    dependencies.py  update_state.py       order starts and updates by `skep.depends_on`
+    rollout_order.py                       keeps a rollout behind those of its dependencies
     apply_actions.py                       writes a plan into a transaction
 
 Invariants:

@@ -89,7 +89,7 @@ class UndoRotation(Struct, frozen=True):
 class RecordRelease(Struct, frozen=True):
     """Record that a release of a service has run, so that it no longer waits for dependencies.
 
-    `release` is a digest of the task template (see dependencies.py).
+    `release` is a digest of the task template (see started_releases.py).
     """
 
     service_id: str

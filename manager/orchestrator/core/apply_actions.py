@@ -26,12 +26,12 @@ from manager.orchestrator.core.actions import (
     SetWaitReason,
     UndoRotation,
 )
-from manager.orchestrator.core.dependencies import with_started_release
 from manager.orchestrator.core.failed_rotations import undo_rotation
 from manager.orchestrator.core.kept_secrets import find_rollback_spec
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.spec_versions import keep_count, next_spec_version
+from manager.orchestrator.core.started_releases import with_started_release
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service

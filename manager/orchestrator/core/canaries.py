@@ -136,7 +136,8 @@ def _choose_nodes(draft: ServiceDraft, rollout: Rollout, stable: Service) -> set
         and is_canary_task(draft.service, stable.spec, sample, node)
     }
     count = desired_canaries(rollout, len(nodes))
-    if not count or is_paused_manually(rollout) or is_kept_for_inspection(rollout):
+    is_paused = is_paused_manually(rollout) or is_kept_for_inspection(rollout)
+    if not count or is_paused or draft.view.waits_for_rollout:
         return updated | unchanged
     # Prefer nodes that meet only the canary's constraints: they have no stable task to replace.
     nodes.sort(key=lambda node: (node.id not in updated, meets_constraints(stable, node)))

@@ -1,6 +1,7 @@
-"""Order a change of a declared database's password: first the server, then its clients.
+"""Find the passwords of declared databases, and the clients that have them.
 
-A *client* is a service with a secret from which the database takes a password.
+A *client* is a service with a secret from which the database takes a password. It depends on that
+database, with or without `skep.depends_on` (dependencies.py).
 """
 
 from __future__ import annotations
@@ -55,20 +56,21 @@ def changes_client_password(state: View | Transaction, old: TaskSpec, new: TaskS
     )
 
 
-def describe_awaited_password(state: View | Transaction, client: Service) -> str:
-    """Return why a client's update waits for its database; "" if it does not."""
-    state, template = state.unfiltered, client.spec.TaskTemplate
-    if client.job is not None or client.is_removed or list_password_variables(client.spec):
-        return ""
-    for database in _iter_databases(state, template):
-        wanted = _read_passwords(state, database.spec, template)
-        if wanted in _list_accepted_passwords(state, database):
-            continue
-        tasks = state.tasks.by(service=client.id)
-        old = {t.spec_version: t.spec for t in tasks if t.desired_state <= TaskState.RUNNING}
-        if any(_read_passwords(state, database.spec, spec) != wanted for spec in old.values()):
-            return "its database to accept the new password"
-    return ""
+def list_databases(state: View | Transaction, client: Service) -> list[Service]:
+    """Return the databases whose passwords a service has. A database is no client."""
+    databases = [*_iter_databases(state.unfiltered, client.spec.TaskTemplate)]
+    return [] if databases and list_password_variables(client.spec) else databases
+
+
+def would_lock_out(state: View | Transaction, database: Service, client: Service) -> bool:
+    """Return whether a client's update brings a password that its database does not accept."""
+    state = state.unfiltered
+    wanted = _read_passwords(state, database.spec, client.spec.TaskTemplate)
+    if client.job is not None or wanted in _list_accepted_passwords(state, database):
+        return False
+    tasks = state.tasks.by(service=client.id)
+    old = {t.spec_version: t.spec for t in tasks if t.desired_state <= TaskState.RUNNING}
+    return any(_read_passwords(state, database.spec, spec) != wanted for spec in old.values())
 
 
 def is_locked_out(state: View | Transaction, client: TaskSpec) -> bool:
@@ -79,12 +81,6 @@ def is_locked_out(state: View | Transaction, client: TaskSpec) -> bool:
         if accepted and _read_passwords(state, database.spec, client) not in accepted:
             return True
     return False
-
-
-def list_client_ids(view: View, task: Task) -> list[str]:
-    """Return the services that may wait for a database's task."""
-    ids = sorted(list_password_ids(task.spec, task.service_labels))
-    return [service.id for id_ in ids for service in view.services.by(content=id_)]
 
 
 def _iter_databases(state: View | Transaction, client: TaskSpec) -> Iterator[Service]:

@@ -1,35 +1,47 @@
-"""Startup dependencies between services: `skep.depends_on=db:healthy,migrate:complete`.
+"""Dependencies between services: `skep.depends_on=db:healthy,migrate:complete`.
 
-A *release* is a task template, ignoring its placement, its `ForceUpdate` and the versions of its
-secrets and configs. The label delays a release only until one of its tasks has run. Tasks are
-eventually deleted, so a service with dependencies also stores the digests of its most recently
-started releases.
+A *client* also depends on each database whose password it has (database_passwords.py).
+Two things hold a client's new tasks back, while its old tasks keep serving:
+
+- Every update begins after the updates of the client's dependencies, direct or not: their new
+  tasks must meet the conditions first. rollout_order.py continues this order in a rollout.
+- A release first starts only while the declared conditions are met (started_releases.py).
 """
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Iterable
-from typing import Final, NamedTuple
-
-import msgspec
-from msgspec.structs import replace
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.data_copies import describe_awaited_copy
-from manager.orchestrator.core.database_passwords import describe_awaited_password
-from manager.orchestrator.core.immediate import has_rollback_status
-from manager.state.core.additions import FIELDS
+from manager.orchestrator.core.database_passwords import list_databases, would_lock_out
+from manager.orchestrator.core.started_releases import (
+    has_started,
+    list_unstarted_versions,
+    list_waiting_versions,
+)
+from manager.orchestrator.core.update_state import (
+    count_ready_new_tasks,
+    get_change_ns,
+    has_begun,
+    has_undone,
+    is_changing,
+    is_rolling_back,
+    is_stalled,
+    is_unsettled,
+)
 from manager.state.core.query import View
-from manager.state.core.secret_references import clear_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.replication import find_serving_primary, is_replication_group
-from manager.state.queries.stacks import list_services
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.stacks import keeps_old_behavior, list_services
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import count_matching, group_tasks, select_tasks
+from skep.api.behavior_changes.v0_6 import ORDERED_UPDATES
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.services import (
     DEPENDS_ON,
@@ -42,10 +54,7 @@ from skep.api.labels.table.services import (
 )
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.tasks import TaskSpec, TaskState
-
-_MAX_RECORDED_RELEASES: Final = 12
-_DIGEST_LENGTH: Final = 16
+from skep.api.types.tasks import TaskState
 
 
 def parse_dependencies(spec: ServiceSpec) -> list[Dependency]:
@@ -118,52 +127,154 @@ def check_cycles(tx: Transaction, service: Service) -> None:
 
 
 class DependencyWait(NamedTuple):
-    """The reason why a service's new tasks wait; "" if they do not.
+    """The one reason why a service's new tasks wait; "" if they do not.
 
-    is_for_node:           the tasks wait for a down node, rather than for a dependency.
-    has_unmet_conditions:  a dependency is not ready, whether or not the new tasks wait for it.
-    is_for_password:       a database has yet to accept the password that the update brings.
-    is_for_data:           a data copy is not ready, so no task may even be created.
+    held_versions:  the earlier spec versions whose tasks must not start either.
+    awaited_id:     the service whose update comes first, if that is the reason.
+    is_for_node:    the tasks wait for a down node, rather than for a dependency.
+    is_for_data:    a data copy is not ready, so no task may even be created.
     """
 
-    reason: str
-    is_for_node: bool
-    has_unmet_conditions: bool
-    is_for_password: bool = False
+    reason: str = ""
+    held_versions: frozenset[int] = frozenset()
+    awaited_id: str = ""
+    is_for_node: bool = False
     is_for_data: bool = False
 
 
 def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
-    """Return why a service's new tasks must wait: for unmet dependencies, or for a down node.
+    """Return why a service's new tasks must wait. Restarts, moves and scaling never do.
 
-    Dependencies apply only to deploys and updates: a release that has run never waits for them.
-    Any update also waits for a down node whose tasks could not reach the new tasks (anchors.py),
-    and for the database whose new password it brings.
+    An update also waits for a down node whose tasks could not reach the new tasks (anchors.py).
     """
-    unmet = "" if service.is_removed else describe_unmet_conditions(view, service)
     if copy := describe_awaited_copy(view, service, lambda: has_started(view, service)):
-        return DependencyWait(copy, is_for_node=False, has_unmet_conditions=True, is_for_data=True)
-    database = describe_awaited_password(view, service)
-    if reason := (unmet if unmet and not has_started(view, service) else database):
-        return DependencyWait(
-            reason,
-            is_for_node=False,
-            has_unmet_conditions=bool(unmet),
-            is_for_password=bool(database),
-        )
+        return DependencyWait(copy, list_unstarted_versions(view, service), is_for_data=True)
+    if wait := _find_awaited_update(view, service):
+        return wait._replace(held_versions=list_waiting_versions(view, service))
+    unmet = next(_iter_unmet(view, service), None)
+    held_versions = list_unstarted_versions(view, service) if unmet else frozenset()
+    if unmet and not has_started(view, service):
+        return DependencyWait(f"{unmet.name} to be {unmet.condition}", held_versions)
     node = describe_awaited_node(view, service)
-    return DependencyWait(node, is_for_node=bool(node), has_unmet_conditions=bool(unmet))
+    return DependencyWait(node, held_versions, is_for_node=bool(node))
 
 
-def describe_unmet_conditions(view: View | Transaction, service: Service) -> str:
-    """Describe the dependencies that do not meet their conditions now; "" if all do."""
-    return ", ".join(
-        f"{dependency.name} to be {dependency.condition}"
-        for dependency in parse_dependencies(service.spec)
-        if not meets_condition(
-            view, find_service(view, service.spec, dependency.name), dependency.condition
-        )
+def _iter_unmet(view: View | Transaction, service: Service) -> Iterator[Dependency]:
+    for dependency in () if service.is_removed else parse_dependencies(service.spec):
+        target = find_service(view, service.spec, dependency.name)
+        if not meets_condition(view, target, dependency.condition):
+            yield dependency
+
+
+def _find_awaited_update(view: View | Transaction, client: Service) -> DependencyWait | None:
+    """Return the wait for a dependency whose update comes before the client's."""
+    databases = [] if client.is_removed else list_databases(view, client)
+    for database in databases:
+        # The server's answer decides, even if the database's update has failed or was undone.
+        if would_lock_out(view, database, client):
+            reason = f"{database.spec.Name} to accept the new password"
+            return DependencyWait(reason, awaited_id=database.id)
+    has_dependencies = databases or DEPENDS_ON.is_set(client.spec.Labels)
+    if not has_dependencies or client.is_removed or not _is_update_pending(view, client):
+        return None
+    for dependency, service in list_predecessors(view, client):
+        if is_changing(view, client) and has_undone(view, service, get_change_ns(view, client)):
+            reason = f"{dependency.name}, which has rolled back its part of this change"
+            return DependencyWait(reason, awaited_id=service.id)
+        # An undo must be quick, and so needs only one task that it can talk to.
+        needed = Condition.STARTED if is_rolling_back(client) else dependency.condition
+        if awaits_update(view, client, service, needed):
+            reason = f"the new tasks of {dependency.name} to be {dependency.condition}"
+            return DependencyWait(reason, awaited_id=service.id)
+    return None
+
+
+def _is_update_pending(view: View | Transaction, service: Service) -> bool:
+    if service.job is not None:
+        return not has_started(view, service)
+    if is_rolling_back(service):
+        return True  # tasks of the restored spec may have run all along
+    if has_begun(view, service):
+        return False
+    return is_changing(view, service) or not has_started(view, service)
+
+
+def list_predecessors(
+    view: View | Transaction, client: Service
+) -> list[tuple[Dependency, Service]]:
+    """Return the client's unsettled dependencies, direct or not. Their updates come first.
+
+    A cycle orders nothing. A database, for example, may depend on a client of its password.
+    """
+    if keeps_old_behavior(view, client.spec, ORDERED_UPDATES):
+        return []
+    return [
+        (dependency, service)
+        for dependency, service in _collect_dependencies(view, client)
+        if is_unsettled(view, service) and not _depends_on(view, service, client)
+    ]
+
+
+def awaits_update(
+    view: View | Transaction, client: Service, service: Service, condition: Condition
+) -> bool:
+    """Return whether a client has to wait for the new tasks of a dependency.
+
+    An update that has stalled holds back neither a later command nor a rollback.
+    """
+    if not is_changing(view, service):
+        return False
+    needs_one = (
+        condition is not Condition.HEALTHY
+        or is_replication_group(service.spec)
+        or active_rollout(view, service.id) is not None
     )
+    desired_count = _count_desired_tasks(view, service)
+    needed_count = min(desired_count, 1) if needs_one else desired_count
+    if count_ready_new_tasks(view, service) >= needed_count:
+        return False
+    is_later = get_change_ns(view, client) > get_change_ns(view, service)
+    return not ((is_later or is_rolling_back(client)) and _is_blocked(view, service))
+
+
+def _is_blocked(view: View | Transaction, service: Service) -> bool:
+    """Return whether a service's update, or an update that it may wait for, has stalled."""
+    dependencies = (other for _, other in _collect_dependencies(view, service))
+    return any(
+        is_stalled(view, other) or _lacks_dependency(view, other)
+        for other in (service, *dependencies)
+        if is_changing(view, other)
+    )
+
+
+def _lacks_dependency(view: View | Transaction, service: Service) -> bool:
+    """Return whether an update waits for something that no other update is about to bring."""
+    targets = (find_service(view, service.spec, d.name) for d in _iter_unmet(view, service))
+    is_missing = any(target is None or not is_changing(view, target) for target in targets)
+    return (is_missing and not has_started(view, service)) or bool(
+        describe_awaited_node(view, service)
+    )
+
+
+def _depends_on(view: View | Transaction, service: Service, other: Service) -> bool:
+    return any(target.id == other.id for _, target in _collect_dependencies(view, service))
+
+
+def _collect_dependencies(
+    view: View | Transaction, client: Service
+) -> list[tuple[Dependency, Service]]:
+    """Return each direct or indirect dependency that exists, the nearest first."""
+    found: dict[str, tuple[Dependency, Service]] = {}
+    queue = [client]
+    for service in queue:
+        spec, databases = service.spec, list_databases(view, service)
+        declared = [(d, find_service(view, spec, d.name)) for d in parse_dependencies(spec)]
+        derived = [(Dependency(db.spec.Name, Condition.HEALTHY), db) for db in databases]
+        for dependency, target in (*declared, *derived):
+            if target is not None and target.id not in found:
+                found[target.id] = dependency, target
+                queue.append(target)
+    return [*found.values()]
 
 
 def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
@@ -261,62 +372,3 @@ def list_dependencies_on(view: View | Transaction, service: Service) -> list[Dep
         for dependency in parse_dependencies(other.spec)
         if (target := find_service(view, other.spec, dependency.name)) and target.id == service.id
     ]
-
-
-def compute_release_digest(template: TaskSpec) -> str:
-    """Return the digest of a template's release."""
-    release = replace(clear_version_ids(template), ForceUpdate=0, Placement=None)
-    return hashlib.sha256(msgspec.json.encode(release, order="sorted")).hexdigest()[:_DIGEST_LENGTH]
-
-
-def has_started(view: View | Transaction, service: Service) -> bool:
-    """Return whether a service's current release, or a job's current run, has started."""
-    tasks = _sample_versions(view, service)
-    if service.job is not None and not SCHEDULE.is_set(service.spec.Labels):
-        return any(t.running_ns and t.job_iteration == service.job.iteration for t in tasks)
-    started = _list_started_releases(service, tasks)
-    if started and has_rollback_status(service):
-        return True
-    return compute_release_digest(service.spec.TaskTemplate) in started
-
-
-def list_unstarted_versions(view: View, service: Service) -> frozenset[int]:
-    """Return the spec versions of a service's tasks whose releases have never run."""
-    tasks = _sample_versions(view, service)
-    templates = {task.spec_version: task.spec for task in tasks}
-    if service.job is not None:
-        return frozenset(() if has_started(view, service) else templates)
-    started = _list_started_releases(service, tasks)
-    return frozenset(
-        v for v, spec in templates.items() if compute_release_digest(spec) not in started
-    )
-
-
-def find_unrecorded_release(view: View, service: Service) -> str:
-    """Return the current release if it has run but is not yet recorded as started, else ""."""
-    release = compute_release_digest(service.spec.TaskTemplate)
-    if release in service.started_releases or view.schema < FIELDS[Service]["started_releases"]:
-        return ""
-    started = _list_started_releases(service, _sample_versions(view, service))
-    return release if release in started else ""
-
-
-def with_started_release(service: Service, release: str) -> Service:
-    """Return a copy of the service with the release recorded as started."""
-    others = [other for other in service.started_releases if other != release]
-    return replace(service, started_releases=[*others, release][-_MAX_RECORDED_RELEASES:])
-
-
-def _sample_versions(view: View | Transaction, service: Service) -> list[Task]:
-    """Return, for each spec version and run, one task that has started and one that has not."""
-    with group_tasks(view, service.id, _get_version_key) as groups:
-        return [*map(view.tasks.require, sorted(task_ids[-1] for task_ids in groups.values()))]
-
-
-def _get_version_key(task: Task) -> tuple[int, int | None, bool]:
-    return task.spec_version, task.job_iteration, bool(task.running_ns)
-
-
-def _list_started_releases(service: Service, tasks: Iterable[Task]) -> set[str]:
-    templates = {task.spec_version: task.spec for task in tasks if task.running_ns}
-    return {*service.started_releases, *map(compute_release_digest, templates.values())}

@@ -223,7 +223,7 @@ class ServiceDraft:
         service = self.service
         if is_group_task(task) and is_dirty(service, task, self.nodes.get(task.node_id)):
             return with_task_spec(service, task)
-        if self.view.waits_for_password and self.view.stable is not None:
+        if self.view.waits_for_update and self.view.stable is not None:
             return self.get_running_version(task)
         is_update_held = self.view.unmet_dependencies and service.job is None
         if not is_update_held or self.view.stable is not None or self.is_held(task.spec_version):

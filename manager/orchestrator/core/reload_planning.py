@@ -91,7 +91,7 @@ def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool
     is_same_version = draft.service_for(task) is version
     if not is_same_version or not may_reload(version, task, draft.nodes.get(task.node_id)):
         return False
-    if not draft.view.waits_for_password:  # otherwise a later pass reloads the task
+    if not draft.view.waits_for_update:  # otherwise a later pass reloads the task
         draft.reload(task, version)
     return True
 

@@ -111,7 +111,7 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...], *, is_tried
             waiting.append(outdated[0])
     parallelism = policy.parallelism if is_tried else 1
     batch = waiting[: max(parallelism - busy_count, 0)] if parallelism else waiting
-    for task in () if draft.view.waits_for_password else batch:
+    for task in () if draft.view.waits_for_update else batch:
         version = draft.service_for(task)
         if not try_reload(draft, [task], version):
             draft.create(draft.target_state, slot=task.slot, version=version, is_replacement=True)

@@ -51,17 +51,16 @@ from manager.orchestrator.core.update_progress import (
     handle_failures,
     measure_progress,
 )
+from manager.orchestrator.core.update_state import is_skipped_by_updates
 from manager.orchestrator.drain.core import budget
-from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
+from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.orchestrator.groups.core.updates import update_members
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_temporarily_down
 from manager.state.queries.replication import find_wait_to_stop
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.reasons.updates import UpdateReason, parse_update_message
-from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import from_api_time, to_api_time
@@ -256,7 +255,7 @@ class _Slot(Struct, frozen=True):
 def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
     slots = {}
     for key, tasks in draft.slots().items():
-        if _is_node_unavailable(draft, key):
+        if isinstance(key, str) and is_skipped_by_updates(draft.nodes.get(key)):
             continue
         runnable = [task for task in tasks if draft.is_runnable(task)]
         dirty = [task for task in runnable if _is_dirty(draft, task)]
@@ -275,16 +274,6 @@ def _has_replacement_failed(draft: ServiceDraft, task: Task) -> bool:
         bool(task.replaced_task_id)
         and task.spec_version == draft.service.spec_version
         and is_finished(task, draft.now_ns)
-    )
-
-
-def _is_node_unavailable(draft: ServiceDraft, key: SlotKey) -> bool:
-    """Return whether a global service's node is paused, down or draining; the update skips it."""
-    node = draft.nodes.get(key) if isinstance(key, str) else None
-    return (
-        is_temporarily_down(node)
-        or is_moving_tasks(node)
-        or (node is not None and node.spec.Availability == NodeAvailability.PAUSE)
     )
 
 

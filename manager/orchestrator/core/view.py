@@ -63,7 +63,8 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     allows_stand_ins:    its spec and the compatibility level allow stand-ins (stand_ins.py).
     is_exclusive_job:    its attempts must not overlap (exclusive_jobs.py).
     waits_for_attempt:   its tasks are held, because an earlier attempt may still run.
-    waits_for_password:  its tasks keep their secrets until a database accepts its new password.
+    waits_for_update:    a dependency's update comes first, so its tasks also keep their secrets.
+    waits_for_rollout:   a global service's canary must not spread ahead of a dependency.
     is_locked_out:       in a rollout, a database has replaced the password of a running task.
     moving_task_ids:     the members of a replication group that a volume move is about to stop.
     waits_only_for_group:
@@ -107,7 +108,8 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     is_exclusive_job: bool = False
     waits_for_attempt: bool = False
     waits_for_data: bool = False
-    waits_for_password: bool = False
+    waits_for_update: bool = False
+    waits_for_rollout: bool = False
     is_locked_out: bool = False
     moving_task_ids: frozenset[str] = frozenset()
     waits_only_for_group: bool = False

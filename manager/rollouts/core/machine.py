@@ -9,6 +9,7 @@ duration, which waits for manual promotion. The canary tasks keep their traffic 
 are still monitored. While *baking*, the canary has all traffic, and the stable tasks keep running.
 If there is a smoke test, the first step sends the canary no traffic, and lasts until it passes.
 In a stack's deploy, no step ends while another service of the release is failing (release.py).
+No step begins, and no bake ends, ahead of a dependency (orchestrator/core/rollout_order.py).
 The functions are pure: the leader's loop passes in the task counts, and stores the result.
 """
 
@@ -19,6 +20,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.orchestrator.core.rollout_order import RolloutLimit
 from manager.state.objects.rollout import FULL_SHARE, Rollout, RolloutState
 from manager.state.queries import rollouts
 from manager.state.queries.rollouts import desired_canaries, is_kept_for_inspection
@@ -54,6 +56,7 @@ class TaskCounts(Struct, frozen=True, kw_only=True):
     failure: describes the first failed canary task; "" for none.
     requests: the verdict on the step's requests and connections. It counts when the step ends.
     blocker: describes a failing service of the same release, for which the step's end waits.
+    limit: what the service's dependencies demand.
     is_routing_pending: the nodes have not confirmed that they route by the step's share.
     """
 
@@ -62,6 +65,7 @@ class TaskCounts(Struct, frozen=True, kw_only=True):
     failure: str = ""
     requests: Verdict = Verdict()
     blocker: str = ""
+    limit: RolloutLimit = RolloutLimit()
     is_routing_pending: bool = False
 
 
@@ -93,8 +97,14 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
     """
     if not is_monitored(rollout) and rollout.state is not RolloutState.STARTING:
         return rollout, 0
-    if counts.failure:
-        return _fail(rollout, counts.failure, now_ns), 0
+    if failure := counts.limit.failure or counts.failure:
+        return _fail(rollout, failure, now_ns), 0
+    if counts.limit.is_withdrawn and rollout.share:
+        return _withdraw(rollout, now_ns), now_ns
+    return _advance_state(rollout, counts, now_ns)
+
+
+def _advance_state(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     if rollout.state is RolloutState.PAUSED:
         return _resume_if_enough_requests(rollout, counts.requests, now_ns)
     if rollout.state is RolloutState.BAKING:
@@ -103,6 +113,19 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
         return _wait_for_replicas(rollout, counts, now_ns)
     advance_step = _advance_starting if rollout.state is RolloutState.STARTING else _advance_holding
     return advance_step(rollout, counts, now_ns)
+
+
+def _withdraw(rollout: Rollout, now_ns: int) -> Rollout:
+    """Return the traffic to the stable tasks. The step starts again, unless it needs a user."""
+    if rollouts.is_paused_manually(rollout) or rollouts.is_halted(rollout):
+        return replace(rollout, share=0)
+    return _enter_state(rollout, RolloutState.STARTING, now_ns, share=0)
+
+
+def _wait_for_dependency(rollout: Rollout, wait: str, now_ns: int) -> tuple[Rollout, int]:
+    reason = sanitize_line(f"{rollouts.WAITING_FOR_DEPENDENCY} {wait}")
+    waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
+    return waiting, now_ns + _POLL_INTERVAL_NS
 
 
 def _resume_if_enough_requests(
@@ -170,6 +193,10 @@ def _is_starting_with_gates_share(rollout: Rollout) -> bool:
 
 
 def _advance_starting(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+    if counts.limit.wait:
+        return _wait_for_dependency(rollout, counts.limit.wait, now_ns)
+    if rollouts.awaits_dependency(rollout):
+        return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns  # reset the deadline
     if counts.ready >= desired_canaries(rollout, counts.replicas):
         step = rollout.steps[rollout.step]
         if counts.is_routing_pending and _is_at_gate(rollout):
@@ -267,6 +294,8 @@ def _advance_baking(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[
         return transition
     if _awaits_analysis(rollout):
         return rollout, 0  # wait until the analysis has a result
+    if counts.limit.wait:
+        return _wait_for_dependency(rollout, counts.limit.wait, now_ns)
     return _enter_state(rollout, RolloutState.COMPLETED, now_ns), 0
 
 
@@ -366,7 +395,7 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
                 attempt_started_ns=now_ns,
                 failed_checks={},
             )
-        case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if _may_promote(rollout):
+        case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if _may_promote(rollout, command):
             next_step = min(rollout.step + 1, last_step)
             step = last_step if command is RolloutCommand.PROMOTE_FULL else next_step
             return replace(_start_step(rollout, step, now_ns), attempt_started_ns=now_ns)
@@ -380,7 +409,9 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
             raise InvalidTransition(command, state)
 
 
-def _may_promote(rollout: Rollout) -> bool:
+def _may_promote(rollout: Rollout, command: RolloutCommand) -> bool:
+    if rollout.state is RolloutState.STARTING and rollouts.awaits_dependency(rollout):
+        return command is RolloutCommand.PROMOTE_FULL  # the last step waits too
     # A script may promote as soon as it sees a gate's share, before the nodes have confirmed it.
     has_share = rollout.share > 0 and _is_starting_with_gates_share(rollout)
     return has_share or rollout.state in (RolloutState.HOLDING, RolloutState.PAUSED)

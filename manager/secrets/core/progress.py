@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason
 from manager.orchestrator.core.database_passwords import (
-    describe_awaited_password,
     is_locked_out,
     lacks_password,
     list_password_ids,
@@ -77,14 +76,10 @@ def assess_rotation(
         s for s in services if s.job is None and references_any(s.spec.TaskTemplate, all_ids)
     ]
     pairs = [(s, _assess_service(view, s, version_id, set(other_ids), now_ns)) for s in services]
-    has_failed_database = any(
-        rotation.State in _FAILED_STATES
-        for service, rotation in pairs
-        if list_password_variables(service.spec)
-    )
+    failed_ids = {service.id for service, rotation in pairs if rotation.State in _FAILED_STATES}
     return [
         replace(rotation, State=RotationState.HALTED)
-        if has_failed_database and describe_awaited_password(view, service)
+        if failed_ids and find_wait(view, service).awaited_id in failed_ids
         else rotation
         for service, rotation in pairs
     ]
@@ -194,8 +189,8 @@ def _compute_state(
     is_stuck = idle_ns > timeout_ns
     if _has_refused_password(tasks, other_ids):
         is_stuck = True
-    elif any(map(lacks_password, tasks)) or describe_awaited_password(view, service):
-        # A replication group needs a switchover first. The database's own state shows a failure.
+    elif any(map(lacks_password, tasks)) or find_wait(view, service).awaited_id:
+        # A replication group needs a switchover first. A dependency's own state shows a failure.
         is_stuck = idle_ns > NO_PROGRESS_TIMEOUT_NS
     reason = stall_reason or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING

@@ -26,7 +26,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
-from manager.state.queries.rollouts import active_rollout, is_halted
+from manager.state.queries.rollouts import active_rollout, awaits_dependency, is_halted
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS
@@ -197,6 +197,8 @@ def _assess_later_change(
 def _get_rollout_state(rollout: Rollout) -> ServiceState:
     if rollout.state is RolloutState.PAUSED:
         return ServiceState.HALTED if is_halted(rollout) else ServiceState.PAUSED
+    if awaits_dependency(rollout):
+        return ServiceState.WAITING
     is_starting = rollout.state is RolloutState.STARTING
     return ServiceState.STARTING if is_starting else ServiceState.ROLLING_OUT
 

@@ -30,6 +30,7 @@ MANUAL_PAUSE: Final = "paused by hand"
 NO_REPLICAS: Final = "the service has no replicas"
 WAITING_FOR_REQUESTS: Final = "waits until this step has had"
 WAITING_FOR_RELEASE: Final = "is held back by"
+WAITING_FOR_DEPENDENCY: Final = "follows a dependency, and waits for"
 TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
 UNDECIDED_CONNECTIONS: Final = (
     "enough connections to decide on max-failed-connections: so far, too many fail"
@@ -166,6 +167,11 @@ def is_paused_manually(rollout: Rollout) -> bool:
 def awaits_capacity(rollout: Rollout) -> bool:
     """Return whether a rollout is waiting because it has no replicas or too few nodes."""
     return RolloutReason.NO_CAPACITY in rollout.wait_reasons
+
+
+def awaits_dependency(rollout: Rollout) -> bool:
+    """Return whether a rollout is waiting so that it does not pass a service that it depends on."""
+    return RolloutReason.WAITING_FOR_DEPENDENCY in rollout.wait_reasons
 
 
 def is_halted(rollout: Rollout) -> bool:

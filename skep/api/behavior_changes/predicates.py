@@ -21,6 +21,7 @@ from skep.api.labels.guards import list_ports
 from skep.api.labels.registry import find_label
 from skep.api.labels.row import Labels, LabelScope
 from skep.api.labels.stop_delay import get_stop_delay_ns
+from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.http import (
     HTTP_CERTIFICATE,
     HTTP_DRAIN,
@@ -115,6 +116,11 @@ def iter_awaited_jobs(stored: StoredObjects) -> Iterator[str]:
 def has_dependencies(spec: ServiceSpec) -> bool:
     """Return whether a service's tasks wait for other services."""
     return DEPENDS_ON.is_set(spec.Labels)
+
+
+def may_have_dependencies(spec: ServiceSpec) -> bool:
+    """Return whether a service declares dependencies, or is a database on which clients depend."""
+    return has_dependencies(spec) or DATABASE.is_set(spec.Labels)
 
 
 def may_exit(spec: ServiceSpec) -> bool:

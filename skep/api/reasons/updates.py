@@ -34,6 +34,7 @@ class RolloutReason(StrEnum):
     """The service has no replicas, or too few nodes."""
     WAITING_FOR_REQUESTS = auto()
     WAITING_FOR_RELEASE = auto()
+    WAITING_FOR_DEPENDENCY = auto()
     TOO_FEW_REQUESTS = auto()
     UNDECIDED_CONNECTIONS = auto()
 
@@ -64,6 +65,7 @@ parse_rollout_reason: Final = create_parser(
         RolloutReason.NO_CAPACITY: r"\Athe service has no replicas\Z|\Awaits for nodes: ",
         RolloutReason.WAITING_FOR_REQUESTS: r"\Awaits until this step has had",
         RolloutReason.WAITING_FOR_RELEASE: r"\Ais held back by",
+        RolloutReason.WAITING_FOR_DEPENDENCY: r"\Afollows a dependency, and waits for ",
         RolloutReason.TOO_FEW_REQUESTS: r"\Athe deadline passed before this step had",
         RolloutReason.UNDECIDED_CONNECTIONS: r"\A[a-z ]+ had enough connections to decide on ",
     }

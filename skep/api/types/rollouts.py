@@ -70,6 +70,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     """The status of a rollout. Step counts from 1; Share is the current canary weight.
 
     IsHalted: the rollout was paused by a failure or missing data, not by a manual gate or a user.
+    FollowsDependency: the rollout waits for the new version of a service that it depends on.
     IsOutdated: the rollout has ended, and the service has since been updated without a rollout.
     IsStale: the manager cannot reach a leader, and returns its last known state.
     StateID: changes with the revision, step and state, and when a check fails. It is "" until all
@@ -91,6 +92,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     StableTasks: int
     NewTasks: int
     IsHalted: bool = False
+    FollowsDependency: bool = False
     IsOutdated: bool = False
     IsStale: bool = False
     StateID: str = ""

@@ -2,7 +2,6 @@
 
 from tests.apps.application import ADMIN_PASSWORD, Application
 from tests.apps.faults import (
-    DEPENDENCY_IS_OLD_TASK,
     ROLLBACK_IS_NOT_JUDGED,
     URL_IS_NOT_ROTATED,
     WARNING_IS_UNCHECKED,
@@ -24,9 +23,7 @@ class Miniflux(Application):
     reads_newer_schema = False
     faults = {
         "rollback": (ROLLBACK_IS_NOT_JUDGED,),
-        "changed_settings": (DEPENDENCY_IS_OLD_TASK,),
         "new_password": (URL_IS_NOT_ROTATED, WARNING_IS_UNCHECKED),
-        "new_password_and_url": (DEPENDENCY_IS_OLD_TASK,),
         "new_password_in_canary": (URL_IS_NOT_ROTATED, WARNING_IS_UNCHECKED),
     }
 

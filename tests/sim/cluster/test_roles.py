@@ -150,6 +150,24 @@ async def test_dependent_is_deployed_while_a_member_is_down(cluster):
     assert [web.variables["VERSION"] for _, web in cluster.list_running("site_web")] == ["2"]
 
 
+@pytest.mark.slow
+@simulated(managers=1, workers=2)
+async def test_dependent_is_updated_once_the_primary_is_new(cluster):
+    group = cluster.world.groups["site_db"]
+    options = {"labels": {"skep.depends_on": "db:healthy"}, "defaults": "0.6.0"}
+    assert await deploy(cluster, build_stack_group(VERSION=1), **options) == ""
+
+    change = asyncio.create_task(
+        deploy(cluster, build_stack_group(VERSION=2), VERSION=2, **options)
+    )
+    while not any("VERSION" in web.variables for _, web in cluster.list_running("site_web")):
+        assert not change.done()
+        await asyncio.sleep(0.2)
+
+    assert group.primary.variables["VERSION"] == "2"
+    assert await change == ""
+
+
 @simulated(managers=1, workers=2)
 async def test_role_is_unknown_while_a_power_cut_makes_a_task_start_again(cluster):
     group = await create_group(cluster)

@@ -205,7 +205,7 @@ DEPENDS_ON: Final = Label(
     max_length=MAX_DEPENDENCIES_LENGTH,
     is_raw=True,
     help="The services that must be `started`, `healthy` (the default) or `complete` before new "
-    "tasks start.",
+    "tasks start. They are also updated first.",
 )
 MAY_EXIT: Final = Label(
     name="skep.may-exit",

@@ -753,6 +753,7 @@ export interface RolloutStatus {
   StableTasks: number;
   NewTasks: number;
   IsHalted: boolean;
+  FollowsDependency: boolean;
   IsOutdated: boolean;
   IsStale: boolean;
   StateID: string;

@@ -76,6 +76,7 @@ MESSAGES = [
     (parse_rollout_reason, rollouts.NO_NODES, {R.NO_CAPACITY}),
     (parse_rollout_reason, rollouts.WAITING_FOR_REQUESTS, {R.WAITING_FOR_REQUESTS}),
     (parse_rollout_reason, rollouts.WAITING_FOR_RELEASE, {R.WAITING_FOR_RELEASE}),
+    (parse_rollout_reason, f"{rollouts.WAITING_FOR_DEPENDENCY} db", {R.WAITING_FOR_DEPENDENCY}),
     (parse_rollout_reason, rollouts.TOO_FEW_REQUESTS, {R.TOO_FEW_REQUESTS}),
     (
         parse_rollout_reason,
