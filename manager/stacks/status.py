@@ -9,6 +9,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from manager.raft.proposals import NotLeader
+from manager.rollouts.core.waits import describe_progress
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.services.core.spec_diff import diff_revisions
@@ -26,6 +27,7 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.previews import list_previews
+from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import (
     NoSuchStack,
     find_latest,
@@ -48,6 +50,8 @@ from skep.api.types.stacks import (
     WatchStatus,
 )
 from skep.process.times import to_api_time
+
+_ROLLOUT_STATES = (ServiceState.STARTING, ServiceState.ROLLING_OUT, ServiceState.PAUSED)
 
 
 def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> RevisionDiff:
@@ -194,6 +198,8 @@ def _describe_service(
     is_ready = progress is not None and progress.state is ServiceState.READY
     if is_ready and desired and not running and not list_completed_tasks(view, service, now_ns):
         message = message or "no task is running"
+    is_awaited = progress is not None and progress.state in _ROLLOUT_STATES
+    rollout = active_rollout(view, service.id) if is_awaited else None
     return StackServiceStatus(
         Name=service.spec.Name,
         Image="" if container is None else container.Image,
@@ -201,6 +207,7 @@ def _describe_service(
         DesiredTasks=desired,
         State=None if progress is None else progress.state,
         Message=message,
+        Rollout=describe_progress(view, service, rollout, now_ns) if rollout else UNSET,
     )
 
 

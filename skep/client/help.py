@@ -35,6 +35,7 @@ _DOCKER_COMMANDS = {
     "service": "create inspect rm update",
 }
 _DOCKER_ALIASES = {"list": "ls", "remove": "rm", "down": "rm"}
+_SYNONYMS = {"up": ["deploy"], "down": ["stack rm"], "history": ["stack history"]}
 _ROOT_DESCRIPTION = (
     "Skep is a container engine and swarm orchestrator that speaks the Docker Engine API. `skep` "
     "deploys and operates stacks and services; use `docker` for single containers. Both reach the "
@@ -110,13 +111,14 @@ def explain_unknown_word(group: Entry, word: str) -> str:
     name = f"{group.name} {word}".lstrip()
     if name in ("label", LABELS_TOPIC):
         return f"unknown command `{word}`. Did you mean `skep help labels` or `skep cluster label`?"
-    if word in _DOCKER_COMMANDS.get(group.name, "").split():
-        hint = ", or `docker service update --force` for a service" if name == "restart" else ""
+    if word in _DOCKER_COMMANDS.get(group.name, "").split() and name not in _SYNONYMS:
+        hint = ", or `docker service update -d --force` for a service" if name == "restart" else ""
         return f"`{name}` is a command of docker, which works with Skep: run `docker {name}`{hint}"
     children = list_children(group)
     nearest = difflib.get_close_matches(_DOCKER_ALIASES.get(word, word), children, n=1)
     names = (
-        [other for other in ENTRIES if group is ROOT and other.endswith(f" {word}")]
+        _SYNONYMS.get(name)
+        or [other for other in ENTRIES if group is ROOT and other.endswith(f" {word}")]
         or [children[match].name for match in nearest]
         or [child.name for last_word, child in children.items() if last_word.startswith(word)]
     )

@@ -28,7 +28,7 @@ WARNING_IS_UNCHECKED = Fault(
 )
 HAZARD_FOR_EACH_SECRET = Fault(
     "a plan guesses for each changed secret that a server has the old value, and does not ask it",
-    r"false warning: Hazard \(credential\): secret .* may still have the old one",
+    r"false warning: Warning \(credential\): secret .* may still have the old one",
 )
 ROLLBACK_IS_NOT_JUDGED = Fault(
     "a rollback succeeds once its task is ready, and does not look at the failing requests",

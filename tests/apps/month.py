@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 STEPS = []
 
 # The warnings that are true in some steps.
-_DOWNTIME = r"^Hazard \(downtime\)"
+_DOWNTIME = r"^Warning \(downtime\)"
 _NEW_PASSWORD = r"old password stops working|must be changed in the server|only at its first start"
 _RESTART = r"does not restart the database's clients|restarts in a rollout"
 _EMPTY = r"the snapshot .* holds no data"

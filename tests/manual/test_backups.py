@@ -88,7 +88,7 @@ def test_deploy_fails_with_its_backup_and_succeeds_with_a_repaired_command(manag
     assert "skep.backup.dump" not in manager.get("/services/shop_db")["Spec"]["Labels"]
     output = deploy(manager, labels + "cat /data/state")
 
-    assert "Phase 1, backups: back up shop_rows" in output
+    assert "shop_db: backing up" in output
     assert read_backup(manager, "shop_rows", "/dump") == "open\n"
     assert [task["ID"] for task in running_tasks(manager, "shop_db")] == task_ids
 

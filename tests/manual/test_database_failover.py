@@ -35,7 +35,9 @@ def test_rows_survive_each_change_between_one_server_and_three():
         group.run("skep exec db psql -U postgres -c 'create table rows as select 1 as number'")
 
         file.write_text(text)
-        assert "Note (failover)" in group.run(example("database-failover.md", "on"))
+        assert "(2 tasks started, 1 task replaced)" in group.run(
+            example("database-failover.md", "on")
+        )
         assert "has no changes" in group.run("skep deploy")
         switch_over(group, 2)
         assert add_row(group, 2, 2) == ["1", "2"]

@@ -25,7 +25,6 @@ def test_preview_gets_a_cleaned_copy_with_its_own_passwords():
         (shop.laptop / "clean.yaml").write_text(job.replace("from orders", "from missing"))
         output = shop.deploy("pr-1", exit_code=1)
         assert "a new dump of shop-staging_pgdata" in output
-        assert "] phase data" in output
         assert 'relation "missing" does not exist' in output
         (shop.laptop / "clean.yaml").write_text(job)
         assert "an uncleaned copy -> cleaned by shop-pr-1_clean" in shop.deploy("pr-1")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -62,7 +63,8 @@ def test_blog_is_deployed_released_and_rolled_back(swarm: Cluster, tmp_path: Pat
                 90,
             )
 
-        assert "Hazard" not in project.run(example("ten-minutes.md", "deploy"))
+        output = project.run(example("ten-minutes.md", "deploy"))
+        assert not re.search(r"(Hazard|Warning) \(", output)
         wait_for_releases("1111")
         assert "check: 13 characters" in project.run(example("ten-minutes.md", "inspect"))
         assert "blog_newsletter" in manager.skep("service", "schedules")

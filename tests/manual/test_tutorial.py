@@ -184,7 +184,7 @@ def test_tutorial_keeps_the_orders_and_prints_what_its_pages_show(tmp_path: Path
     assert alarms == [  # the pages explain these
         "Warning: the restore does not restart the database's clients",
         "Warning: shop_web restarts in a rollout",
-        "Hazard (downtime): service shop_db",
+        "Warning (downtime): service shop_db",
         "Warning: the cluster has created its first sealing key",
         "Warning: service db keeps its own image",
     ]

@@ -51,7 +51,7 @@ SUGGESTED_COMMANDS: Final = _gated(
 DEPLOY_LOG: Final = _gated(
     "the progress of a stack's deploy or rollback, without a terminal",
     "has a line for each change of a service's tasks",
-    "has a timed line for each phase, step of a rollout, and result of a service",
+    "has a timed line for each step of a rollout, and each result of a service",
     affects=no_object,
 )
 STACK_BUILDS: Final = _gated(

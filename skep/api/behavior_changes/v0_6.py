@@ -11,12 +11,25 @@ from skep.api.behavior_changes.stored import no_object, services
 from skep.api.compatibility import CompatibilityLevel
 
 _gated: Final = partial(BehaviorChange, level=CompatibilityLevel.V0_6)
+_stack_default: Final = partial(_gated, per_stack=True, affects=no_object)
 
 OUTDATED_LIBRARIES: Final = _gated(
     "`skep status`, while a node runs on libraries that its system's updates have replaced",
     "does not report it",
     "warns of `outdated-libraries`, and so exits with 1 under `--strict`",
     affects=no_object,
+)
+COMPOSE_KEYS_IN_PLANS: Final = _stack_default(
+    "the changes that a plan, a deploy or a rollback prints as text",
+    "have the API's fields, such as `Env.KEY`, and a line for each new object",
+    "have the compose file's keys, such as `environment.KEY`; new secrets, configs or networks "
+    "share a line",
+)
+RUNNING_TASKS_IN_PS: Final = _stack_default(
+    "`skep ps`",
+    "lists stopped tasks too, and only ports in host mode",
+    "lists stopped tasks only with `--all`, a filter or a service's name; it has all published "
+    "ports, and during a rollout the column `SIDE`",
 )
 DRAIN_IN_OUTAGE: Final = _gated(
     "an open request of a task whose replacement waits for it, while no other task of its service "

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from msgspec import Struct, field
+from enum import StrEnum
+
+from msgspec import UNSET, Struct, UnsetType, field
 
 from skep.api.types.releases import StackRelease
 
@@ -16,6 +18,35 @@ class RolloutStep(Struct, frozen=True, kw_only=True):
 
     Share: int
     Hold: int | None
+
+
+class RolloutWait(StrEnum):
+    """The one thing that a rollout waits for."""
+
+    TASKS = "tasks"
+    TIME = "time"
+    """The step's duration."""
+    BAKE = "bake"
+    REQUESTS = "requests"
+    CHECKS = "checks"
+    RELEASE = "release"
+    """Another service of the same deploy, which is failing."""
+    USER = "user"
+
+
+class RolloutProgress(Struct, frozen=True, kw_only=True):
+    """The step of a rollout in progress, and its wait. Step counts from 1.
+
+    Share: the step's canary weight, which may not be in effect yet.
+    WaitsFor: a `RolloutWait`, typed as a string so that clients accept the kinds of later releases.
+    Message: the wait in words, such as `waits until this step has had 20 requests`.
+    """
+
+    Step: int
+    StepCount: int
+    Share: int
+    WaitsFor: str
+    Message: str
 
 
 class RolloutSide(Struct, frozen=True, kw_only=True):
@@ -77,6 +108,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
         managers run release 0.4.0 or later.
     NotificationError: the last notification of this rollout that was not delivered, and the cause.
     StableRelease, NewRelease: the stack's revisions that deployed the service's two revisions.
+    NewTaskIDs: the tasks of the canary's side; only if the request has `tasks=true`.
     """
 
     Service: str
@@ -99,6 +131,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     NotificationError: str = ""
     StableRelease: StackRelease | None = None
     NewRelease: StackRelease | None = None
+    NewTaskIDs: list[str] | UnsetType = UNSET
     Sides: list[RolloutSide] = field(default_factory=list)
     Checks: list[RolloutCheck] = field(default_factory=list)
 

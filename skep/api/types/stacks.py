@@ -13,6 +13,7 @@ from skep.api.types.environments import EnvironmentStatus, StackEnvironment
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.plan_notes import PlanNote
+from skep.api.types.rollouts import RolloutProgress
 from skep.api.types.sealed_secrets import SealedSecret
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
@@ -445,6 +446,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     Unproven says why a deployed service may be unreachable; it is empty when listing stacks.
     IsDown marks a service without a healthy task once the deploy has succeeded or paused.
     It is omitted when listing stacks, and below the defaults 0.5.0.
+    Rollout is set while the deploy waits for the service's rollout.
     """
 
     Name: str
@@ -455,6 +457,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     Message: str = ""
     Unproven: str = ""
     IsDown: bool | UnsetType = UNSET
+    Rollout: RolloutProgress | UnsetType = UNSET
 
 
 class FailingService(Struct, frozen=True, kw_only=True):

@@ -30,13 +30,13 @@ def order_builds(
     links_images:      if False, only `service:` links builds, and an image's name does not.
     """
     index = _BuildIndex(groups, spare, find_in_registry)
-    sources, programs, queue = {}, {}, [*groups]
+    sources, queue = {}, [*groups]
     for group in queue:
         if group in sources:
             continue
         sources[group], settings = read_source(group.definition), group.definition.settings
         outline = read_outline(sources[group].dockerfile or b"", settings)
-        programs[group] = outline.program
+        group.program = outline.program
         for name in sorted(
             {*outline.sources, *map(normalize_source, settings.NamedContexts.values())}
         ):
@@ -49,7 +49,7 @@ def order_builds(
         queue += group.built_bases
     ordered = _sort([*sources])
     for group in ordered:
-        program = programs[group]
+        program = group.program
         base = group.bases.get(program.base, program.base)
         image = base.database if isinstance(base, BuildGroup) else base.removeprefix(IMAGE_SCHEME)
         if to_image_source(image) and program.starts_database(image):

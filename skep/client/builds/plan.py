@@ -31,6 +31,7 @@ from skep.api.types.stack_builds import (
 )
 from skep.api.types.stacks import StackBuild
 from skep.api.types.tasks import Placement
+from skep.client.builds.core.outline import Program
 from skep.client.builds.source import BuildSource
 from skep.client.compose.core.build_schema import IMAGE_SCHEME, SERVICE_SCHEME
 from skep.client.compose.core.builds import BuildDefinition
@@ -53,12 +54,14 @@ class BuildGroup:
     rivals:    the full names of the deploy's other built images.
     unlinked:  those that the build uses by name, but at an older level does not wait for.
     database:  the image of the database server that the build extends.
+    program:   the base and the settings that its Dockerfile gives the image.
     node_ids:  the nodes that have its base image, if no registry does.
     """
 
     definition: BuildDefinition
     services: list[ServiceSpec]
     repository: str
+    program: Program = field(default_factory=Program)
     bases: dict[str, BuildGroup | str] = field(default_factory=dict)
     rivals: list[str] = field(default_factory=list)
     unlinked: list[str] = field(default_factory=list)

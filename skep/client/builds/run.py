@@ -31,6 +31,7 @@ from skep.client.output.terminal import is_terminal, print_warnings
 
 _MAX_PARALLEL_BUILDS: Final = 8
 _REDRAW_INTERVAL_S: Final = 0.1
+_SLOW_STEP_S: Final = 10.0
 _MAX_QUEUED_EVENTS: Final = 1000
 
 _Event = BuildEvent | BuildSucceeded | BuildFailed | Exception
@@ -121,6 +122,7 @@ class _Display:
         self._is_live = is_terminal()
         self._started_s = self._drawn_s = time.monotonic()
         self._shown = {text for build in builds for text in build.source.warnings}
+        self._since_s: dict[str, float] = {}
         self._warnings: dict[str, None] = {}
         self.results: dict[int, BuildSucceeded] = {}
         self._progress.log(
@@ -169,15 +171,17 @@ class _Display:
             self.refresh()
 
     def refresh(self) -> None:
-        """Show the running steps and the elapsed time."""
+        """Show the running steps and the elapsed time. A log gets only the slow steps."""
         self._drawn_s = time.monotonic()
-        self._progress.update(
-            *(
-                f"{build.name}: {line}"
-                for build, log in zip(self._builds, self._logs, strict=True)
-                for line in log.list_running(is_live=self._is_live)
-            )
-        )
+        lines = [
+            f"{build.name}: {line}"
+            for build, log in zip(self._builds, self._logs, strict=True)
+            for line in log.list_running(is_live=self._is_live)
+        ]
+        if not self._is_live:
+            self._since_s = {line: self._since_s.get(line, self._drawn_s) for line in lines}
+            lines = [line for line in lines if self._drawn_s - self._since_s[line] >= _SLOW_STEP_S]
+        self._progress.update(*lines)
         self._progress.show_elapsed(self._drawn_s - self._started_s)
 
     def warn(self, message: str) -> None:

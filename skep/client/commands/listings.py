@@ -19,6 +19,7 @@ from skep.client.connection.api_client import ApiClient, connect
 from skep.client.connection.objects import fetch_if_allowed, list_objects
 from skep.client.core.listing_rows import (
     NodeRow,
+    TaskNotes,
     TaskRow,
     build_node_row,
     build_service_row,
@@ -106,7 +107,7 @@ def _list_service_tasks(args: argparse.Namespace) -> None:
     ids = {ref: _match_service(services, ref) for ref in args.services}
     if found := [*filter(None, ids.values())]:
         tasks = _fetch_tasks(api, {**_get_filters(args, None), "service": found})
-        _print_tasks(api, args, tasks, services, should_truncate=not (args.no_trunc or args.quiet))
+        print_tasks(api, args, tasks, services, should_truncate=not (args.no_trunc or args.quiet))
     if missing := [ref for ref, service_id in ids.items() if not service_id]:
         raise NotFound(f"no such service: {', '.join(missing)}")
 
@@ -120,13 +121,19 @@ def _match_service(services: Sequence[Service], ref: str) -> str:
 
 def _list_stack_tasks(args: argparse.Namespace) -> None:
     api = connect(args)
+    tasks, services = fetch_stack_tasks(api, args)
+    print_tasks(api, args, tasks, services, should_truncate=not args.no_trunc)
+
+
+def fetch_stack_tasks(api: ApiClient, args: argparse.Namespace) -> tuple[list[Task], list[Service]]:
+    """Return a stack's tasks that match --filter, and its services. Errors: NotFound."""
     tasks = _fetch_tasks(api, _get_filters(args, args.stack))
     if not tasks:
         raise NotFound(f"nothing found in stack: {args.stack}")
     services = list_objects(
         api, "/services", Service, {"label": [f"{NAMESPACE_LABEL}={args.stack}"]}
     )
-    _print_tasks(api, args, tasks, services, should_truncate=not args.no_trunc)
+    return tasks, services
 
 
 def _fetch_tasks(api: ApiClient, filters: Mapping[str, list[str]]) -> list[Task]:
@@ -136,26 +143,33 @@ def _fetch_tasks(api: ApiClient, filters: Mapping[str, list[str]]) -> list[Task]
     return list_objects(api, "/tasks", Task, filters)
 
 
-def _print_tasks(
+def print_tasks(
     api: ApiClient,
     args: argparse.Namespace,
     tasks: Sequence[Task],
     services: Sequence[Service],
     *,
     should_truncate: bool,
+    notes: TaskNotes | None = None,
 ) -> None:
+    """Print tasks as `docker` does, unless `notes` add to them."""
     names = {}
     if not args.no_resolve:
         nodes = fetch_if_allowed(api, "/nodes", list[Node]) or ()
         names = {node.ID: node.Spec.Name or node.Description.Hostname or node.ID for node in nodes}
         names |= {service.ID: service.Spec.Name for service in services}
-    rows = build_task_rows(tasks, names, time.time_ns(), should_truncate=should_truncate)
+    rows = build_task_rows(
+        tasks, names, time.time_ns(), should_truncate=should_truncate, notes=notes
+    )
     if not args.format or args.format.startswith("table "):
-        rows = indent_earlier_tasks(rows)
-    if any(row.Role for row in rows):
-        print_listing(args, rows, (*_TASK_HEADINGS, "ROLE"), lambda r: (*_format_task(r), r.Role))
-    else:
-        print_listing(args, rows, _TASK_HEADINGS, _format_task)
+        rows = indent_earlier_tasks(rows, spares_running=notes is not None)
+    extras = [name for name in ("Role", "Side") if any(getattr(row, name) for row in rows)]
+    print_listing(
+        args,
+        rows,
+        (*_TASK_HEADINGS, *map(str.upper, extras)),
+        lambda row: (*_format_task(row), *(getattr(row, name) for name in extras)),
+    )
 
 
 def _format_task(row: TaskRow) -> Sequence[str]:

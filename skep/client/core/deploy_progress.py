@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.labels.table.rollouts import ROLLOUT_BAKE
+from skep.api.types.rollouts import RolloutProgress, RolloutWait
 from skep.api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
 
 READY, ROLLED_BACK, REMOVED = "ready", "rolled back", "removed"
 DONE_STATES = (READY, ROLLED_BACK, REMOVED)
 FAILURE_STATES = ("failed", "crashing", "halted", "superseded")
 
-_BACKING_UP = "backing up"
+_BACKING_UP, _PAUSED, _ROLLING_OUT, _WAITING = "backing up", "paused", "rolling out", "waiting"
 _SLOW_S = 45.0
 """A log explains a service that takes this long. A task without a node fails its deploy sooner."""
-_ROLLOUT_STEP = re.compile(r"step \d+/\d+ \(\d+ %\)")
 
 
 class ServiceRow(Struct, frozen=True, kw_only=True):
@@ -33,6 +31,7 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
     state: str
     detail: str = ""
     since_s: float = 0.0
+    rollout: RolloutProgress | None = None
 
 
 def format_elapsed(elapsed_s: float) -> str:
@@ -45,32 +44,28 @@ class DeployTracker:
 
     def __init__(self) -> None:
         self.rows: dict[str, ServiceRow] = {}
-        self._phase = ""
         self._is_rolling_back = False
-        self._logged: set[str] = set()
+        self._logged: set[tuple[str, str]] = set()
         self._explained_s: dict[str, float] = {}
 
     def update(self, status: StackStatus, elapsed_s: float) -> list[str]:
         """Take the newest status, and return the lines that a log has not shown yet."""
         assert status.Revision is not None
-        state, phase = status.Revision.State, status.Revision.phase or ""
-        events = []
+        state, events = status.Revision.State, []
         if state in (DeployState.ROLLING_BACK, DeployState.ROLLED_BACK):
             events += [] if self._is_rolling_back or state.is_final else ["rolling back"]
             self._is_rolling_back = True
-        elif state is DeployState.DEPLOYING and phase and phase != self._phase:
-            events.append(f"phase {phase}")
-        self._phase = phase
-        for current in [*self._build_rows(status, state)]:
-            previous = self.rows.get(current.name)
-            is_same = previous is not None and previous.state == current.state
-            row = replace(current, since_s=previous.since_s if previous and is_same else elapsed_s)
-            self.rows[row.name] = row
-            line = self._describe(row, elapsed_s)
-            if line and line not in self._logged:
-                self._logged.add(line)
-                self._explained_s[row.name] = elapsed_s
-                events.append(line)
+        rows = [*self._build_rows(status, state)]
+        for row in rows:
+            previous = self.rows.get(row.name)
+            since_s = previous.since_s if previous and previous.state == row.state else elapsed_s
+            self.rows[row.name] = replace(row, since_s=since_s)
+        for name in (row.name for row in rows):
+            for key, event in [*self._list_events(self.rows[name], elapsed_s)]:
+                if (name, key) not in self._logged:
+                    self._logged.add((name, key))
+                    self._explained_s[name] = elapsed_s
+                    events.append(f"{name}: {event}")
         return [f"[{format_elapsed(elapsed_s)}] {event}" for event in events]
 
     def _build_rows(self, status: StackStatus, state: DeployState) -> Iterator[ServiceRow]:
@@ -87,41 +82,53 @@ class DeployTracker:
                 yield self._build_row(service, ServiceState.READY)
 
     def _build_row(self, service: StackServiceStatus, state: ServiceState) -> ServiceRow:
-        text = state.replace("_", " ")
+        text, rollout = state.replace("_", " "), service.Rollout or None
+        detail = _describe_rollout(service.Name, rollout) if rollout else service.Message
         return ServiceRow(
             name=service.Name,
             tasks=_count_tasks(service),
             state=ROLLED_BACK if text == READY and self._is_rolling_back else text,
-            detail="" if text in (READY, *FAILURE_STATES) else service.Message,
+            detail="" if text in (READY, *FAILURE_STATES) else detail,
+            rollout=rollout,
         )
 
-    def _describe(self, row: ServiceRow, elapsed_s: float) -> str:
-        """Return a service's line for a log; "" while it is starting at a normal pace."""
+    def _list_events(self, row: ServiceRow, elapsed_s: float) -> Iterator[tuple[str, str]]:
+        """Yield a service's lines for a log, each after the key by which it is logged only once."""
         if row.state in (*DONE_STATES, *FAILURE_STATES, _BACKING_UP):
-            return f"{row.name}: {row.state}"
-        quiet_s = elapsed_s - max(row.since_s, self._explained_s.get(row.name, 0.0))
-        if step := _ROLLOUT_STEP.match(row.detail):
-            if row.state == "paused":
-                return f"{row.name}: paused at {step[0]}"
-            line = f"{row.name}: rolling out at {step[0]}"
-            if line not in self._logged or quiet_s < _SLOW_S:
-                return line
-            return _explain_slow_step(row, step[0])
-        if quiet_s < _SLOW_S or row.detail.startswith("waits for the phase"):
-            return ""
-        return f"{row.name}: {row.detail or row.state}"
+            yield row.state, row.state
+            return
+        is_slow = elapsed_s - max(row.since_s, self._explained_s.get(row.name, 0.0)) >= _SLOW_S
+        if (rollout := row.rollout) is not None:
+            step = _name_step(rollout)
+            event = f"{'paused' if row.state == _PAUSED else 'rolling out'} at {step}"
+            yield event, event
+            # A step's wait for requests or for another service begins only when its time is over.
+            is_overdue = rollout.WaitsFor in (RolloutWait.REQUESTS, RolloutWait.RELEASE)
+            if row.state != _PAUSED and (is_slow or is_overdue):
+                yield (f"{step} {rollout.WaitsFor}" if is_overdue else row.detail), row.detail
+            return
+        is_rollout = row.state in (_PAUSED, _ROLLING_OUT)  # of a manager before 0.6.0
+        if is_rollout or (is_slow and not self._waits_for_deploy(row)):
+            yield row.detail, row.detail or row.state
+
+    def _waits_for_deploy(self, row: ServiceRow) -> bool:
+        """Return whether a service waits while another works. That service explains the wait."""
+        states = {other.state for other in self.rows.values()}
+        return row.state == _WAITING and bool(states - {_WAITING, *DONE_STATES})
 
 
-def _explain_slow_step(row: ServiceRow, step: str) -> str:
-    if ": baking" in row.detail:
-        return (
-            f"{row.name}: keeps its old tasks for {ROLLOUT_BAKE.name}: "
-            f"`skep rollout complete {row.name}` stops them now"
-        )
-    return (
-        f"{row.name}: {step} waits for its tasks, its time, or enough requests: "
-        f"see `skep rollout status {row.name}`"
-    )
+def _name_step(rollout: RolloutProgress) -> str:
+    return f"step {rollout.Step}/{rollout.StepCount} ({rollout.Share} %)"
+
+
+def _describe_rollout(service: str, rollout: RolloutProgress) -> str:
+    remedy = ""
+    if rollout.WaitsFor == RolloutWait.BAKE:
+        remedy = f": `skep rollout complete {service}` stops them now"
+    elif rollout.WaitsFor == RolloutWait.REQUESTS:
+        verb = "complete" if rollout.Step == rollout.StepCount else "promote"
+        remedy = f": `skep rollout {verb} {service}` goes on without them"
+    return f"{_name_step(rollout)} {rollout.Message}{remedy}"
 
 
 def _count_tasks(service: StackServiceStatus | None) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import groupby
@@ -17,10 +18,11 @@ from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.nodes import Node, TLSInfo
 from skep.api.types.replication import ReplicationStatus
 from skep.api.types.services import Service, ServiceStatus
-from skep.api.types.tasks import Task, TaskSpec
+from skep.api.types.tasks import Task, TaskSpec, TaskState
 from skep.process.times import SECOND_NS, from_api_time
 
 _MAX_ERROR_LENGTH = 30
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 # For ages below a limit in hours: the unit, and its length in hours.
 _AGE_UNITS = ((48, "hours", 1), (336, "days", 24), (1440, "weeks", 168), (17520, "months", 720))
 
@@ -37,7 +39,11 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
 
 
 class TaskRow(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A row of `service ps` and `stack ps`. Only a replication group's members have a `Role`."""
+    """A row of a listing of tasks.
+
+    Role: only for a replication group's members.
+    Side: `stable` or `canary`; only in `skep ps`, during a rollout.
+    """
 
     CurrentState: str
     DesiredState: str
@@ -48,6 +54,7 @@ class TaskRow(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Node: str
     Ports: str
     Role: str = ""
+    Side: str = ""
 
 
 class NodeRow(Struct, frozen=True, kw_only=True):
@@ -110,19 +117,62 @@ def build_service_row(service: Service) -> ServiceRow:
     )
 
 
+class TaskNotes(Struct, frozen=True):
+    """The details that `skep ps` adds to Docker's listing.
+
+    ports:  the ports of the routing mesh, by service id.
+    sides:  the side of a rollout, by task id.
+    """
+
+    ports: Mapping[str, Sequence[PortConfig]]
+    sides: Mapping[str, str]
+
+
+def is_current(task: Task) -> bool:
+    """Return whether a task runs, or is about to."""
+    return task.Status.State is TaskState.RUNNING or (
+        task.Status.State < TaskState.RUNNING and task.DesiredState <= TaskState.COMPLETE
+    )
+
+
+def select_current_tasks(tasks: Iterable[Task]) -> list[Task]:
+    """Return the current tasks, and the failure that has left a slot without a running task."""
+    slots: dict[tuple[str, int | str], list[Task]] = defaultdict(list)
+    for task in sorted(tasks, key=lambda task: -from_api_time(task.CreatedAt)):
+        slots[task.ServiceID, task.Slot or task.NodeID].append(task)
+    selected: list[Task] = []
+    for slot in slots.values():
+        selected += filter(is_current, slot)
+        if all(task.Status.State is not TaskState.RUNNING for task in slot):
+            last = next((task for task in slot if not is_current(task)), None)
+            selected += [last] if last and last.Status.State in _FAILED_STATES else []
+    return selected
+
+
 def build_task_rows(
-    tasks: Iterable[Task], names: Mapping[str, str], now_ns: int, *, should_truncate: bool
+    tasks: Iterable[Task],
+    names: Mapping[str, str],
+    now_ns: int,
+    *,
+    should_truncate: bool,
+    notes: TaskNotes | None = None,
 ) -> list[TaskRow]:
     """Return the rows of tasks by slot, newest first. `names` maps service and node ids."""
     newest_first = sorted(tasks, key=lambda task: -from_api_time(task.CreatedAt))
     rows = [_build_task_row(task, names, now_ns, should_truncate) for task in newest_first]
+    if notes is not None:
+        rows = [_add_notes(row, task, notes) for row, task in zip(rows, newest_first, strict=True)]
     return sorted(rows, key=lambda row: split_numbers(row.Name))
 
 
-def indent_earlier_tasks(rows: Sequence[TaskRow]) -> list[TaskRow]:
+def indent_earlier_tasks(rows: Sequence[TaskRow], *, spares_running: bool = False) -> list[TaskRow]:
     """Mark each row that follows a newer task of its slot."""
     return [
-        replace(row, Name=f" \\_ {row.Name}") if index and rows[index - 1].Name == row.Name else row
+        replace(row, Name=f" \\_ {row.Name}")
+        if index
+        and rows[index - 1].Name == row.Name
+        and not (spares_running and row.DesiredState == "Running")
+        else row
         for index, row in enumerate(rows)
     ]
 
@@ -164,6 +214,16 @@ def _build_task_row(
         Node=names.get(task.NodeID, task.NodeID),
         Ports=",".join(f"*:{p.PublishedPort}->{p.TargetPort}/{p.Protocol}" for p in ports),
         Role=_format_role(status.Replication),
+    )
+
+
+def _add_notes(row: TaskRow, task: Task, notes: TaskNotes) -> TaskRow:
+    if not is_current(task):
+        return row
+    is_running = task.Status.State is TaskState.RUNNING
+    ports = _format_port_ranges(notes.ports.get(task.ServiceID, ()) if is_running else ())
+    return replace(
+        row, Ports=",".join(filter(None, (*ports, row.Ports))), Side=notes.sides.get(task.ID, "")
     )
 
 

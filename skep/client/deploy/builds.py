@@ -24,6 +24,7 @@ from skep.api.labels.table.services import BUILT_DATABASE
 from skep.api.references import parse_normalized
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackPlan, StackSpec
+from skep.client.builds.core.outline import Program
 from skep.client.builds.order import order_builds
 from skep.client.builds.outdated import compute_inputs, select_outdated
 from skep.client.builds.plan import (
@@ -53,12 +54,14 @@ class StackBuilds:
     pinned:  the services that keep an image from an earlier build.
     notes:   lines that say why an image is not built.
     keeps_images:  --no-build has kept an image without a look at its source.
+    programs:  the outline of each service's Dockerfile, if it was read.
     """
 
     pending: list[PendingBuild] = field(default_factory=list)
     pinned: list[ServiceSpec] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     keeps_images: bool = False
+    programs: dict[str, Program] = field(default_factory=dict)
 
     def list_services(self) -> list[ServiceSpec]:
         """Return all services with built images; those that wait have their placeholder."""
@@ -125,6 +128,7 @@ def plan_builds(
         spare = {name: build for name, build in declared.items() if name not in builds}
         find = partial(_find_in_registry, options, lookup, spare)
         sources = order_builds(groups, spare, find, links_images=not keeps_old(DEPENDENT_BUILDS))
+        result.programs = {s.Name: group.program for group in sources for s in group.services}
         plans = fetch_build_plans(api, stack.Name, [*sources], compute_inputs(sources))
         for group, plan in zip(sources, plans, strict=True):
             is_labelled = any(BUILT_DATABASE.is_set(b.Records) for b in plan.Deployed.values())

@@ -133,7 +133,8 @@ def _format_comment(
     if result is None:
         return
     if hazards := [_format_hazard(hazard, draft.private) for hazard in result.Hazards]:
-        yield from ("**Hazards**", format_code_block(hazards, "text", _MAX_HAZARD_BYTES))
+        title = "**Hazards**" if any(hazard.Name for hazard in result.Hazards) else "**Warnings**"
+        yield from (title, format_code_block(hazards, "text", _MAX_HAZARD_BYTES))
     if result.Warnings:
         yield "The job's log has warnings."
     if lines := _format_public_changes(result, draft.private):
@@ -214,7 +215,7 @@ def _format_public_changes(
     ]
     if isinstance(result, StackPlan):
         return [*format_plan(replace(result, Changes=changes))]
-    return [*format_changes(changes)]
+    return [*format_changes(changes, result.Defaults)]
 
 
 def _omit_details(change: StackChange) -> StackChange:

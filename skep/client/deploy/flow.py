@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -25,7 +26,7 @@ from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.node import require_flag_support, require_level_support
 from skep.client.deploy.comment import CommentDraft
 from skep.client.deploy.environment_status import fetch_deployed_stack, format_environment
-from skep.client.deploy.follow import watch_deploy
+from skep.client.deploy.follow import describe_serving_release, watch_deploy
 from skep.client.deploy.format import (
     format_changes,
     format_plan,
@@ -33,7 +34,7 @@ from skep.client.deploy.format import (
     list_stopped_services,
 )
 from skep.client.deploy.options import DeployOptions, RollbackOptions, WaitOptions
-from skep.client.deploy.report import print_phases, report_notes, report_result, report_stops
+from skep.client.deploy.report import report_notes, report_result, report_stops
 from skep.client.deploy.request import PreparedDeploy, prepare_deploy
 from skep.client.deploy.send import (
     Sender,
@@ -61,8 +62,9 @@ def plan_stack(api: ApiClient, options: DeployOptions, comment: CommentDraft) ->
         check_plan_keeps_secrets(plan)
 
     plan = prepared.builds.describe(plan) if prepared.builds else plan
-    plan = comment.result = report_notes(report_result(plan, options, loaded), request, options)
-    print_phases(options.wait, plan.Phases)
+    plan = comment.result = report_notes(
+        api, report_result(plan, options, loaded), prepared, options
+    )
     print_object(options.wait, plan, [plan.ID] if options.wait.quiet else format_plan(plan))
     _reject_errors(f"a deploy of stack {plan.Stack}", plan.Errors)
     report_stops(plan, options.accept, should_fail=options.fail_on_hazards)
@@ -87,13 +89,18 @@ def deploy_stack(api: ApiClient, options: DeployOptions, comment: CommentDraft) 
     if isinstance(response, ExitCode):
         return response
     response = report_result(response, options, prepared.loaded, sender.accepted)
-    response = comment.result = report_notes(response, request, options)
-    print_phases(options.wait, response.Phases)
+    response = comment.result = report_notes(
+        api, response, replace(prepared, request=request), options
+    )
 
     closing = _check_unchanged(api, options.wait, request, response) if response.IsUnchanged else []
     exit_code = _follow(sender, response, closing)
     if exit_code is ExitCode.OK:
         print_warnings(_fetch_certificate_errors(api, request.Spec))
+    elif exit_code is ExitCode.FAILED and options.replace:  # the stack may go back two releases
+        print_lines(
+            describe_serving_release(api, sender.stack, after=response.Revision), sys.stderr
+        )
     return exit_code
 
 
@@ -119,7 +126,6 @@ def roll_back_stack(api: ApiClient, options: RollbackOptions) -> ExitCode:
     if isinstance(response, ExitCode):
         return response
     response = report_result(response, options, accepted=sender.accepted)
-    print_phases(options.wait, response.Phases)
     return _follow(sender, response)
 
 
@@ -157,7 +163,7 @@ def _follow(sender: Sender, response: StackDeployResponse, closing: Sequence[str
     else:
         action = "Undoing" if response.IsAborted else "Deploying"
         lines = [
-            *format_changes(response.Changes),
+            *format_changes(response.Changes, response.Defaults),
             f"{action} revision {response.Revision} of stack {stack}.",
         ]
     # With --until-stable, a repeated deploy of a release that is still watched waits too.

@@ -10,8 +10,9 @@ from typing import NamedTuple
 
 from skep.api.behavior_changes.v0_4 import DEPLOY_LOG
 from skep.api.behavior_changes.v0_5 import FAILING_REQUESTS
-from skep.api.errors import NotFound
+from skep.api.errors import NotFound, SkepError
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
+from skep.api.types.releases import build_release
 from skep.api.types.stacks import (
     ROLLBACK_SUMMARY,
     DeployState,
@@ -42,6 +43,7 @@ WAIT_HELP = (
     "from the daemon."
 )
 _RECOVERY_TIMEOUT_S = 30.0
+_SKIPPED_STATES = (DeployState.ROLLED_BACK, DeployState.SUPERSEDED)
 _PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
 _AUTH_HINT = "For a private registry, run `docker login`, and deploy with --with-registry-auth."
 _UNWATCHED_NOTE = (
@@ -68,6 +70,34 @@ def watch_deploy(
         for warning in watch.warnings:
             print_error(warning)
     return exit_code
+
+
+def describe_serving_release(api: ApiClient, stack: str, *, after: int = 0) -> list[str]:
+    """Return a line that names the release that a stack runs, if the history tells.
+
+    after: a revision that must have been rolled back.
+    """
+    try:
+        history = api.get(api_path("stacks", stack, "revisions"), list[StackHistoryEntry])
+    except SkepError:  # the command's result stands
+        return []
+    states = {revision.Number: revision.State for revision in history}
+    origin = _find_serving_origin(history)
+    if origin is None or (after and states.get(after) is not DeployState.ROLLED_BACK):
+        return []
+    release = build_release(origin.Number, origin.Commit, origin.Message or origin.Summary)
+    return [f"Stack {stack} runs the release of revision {release.describe()}."]
+
+
+def _find_serving_origin(history: Sequence[StackHistoryEntry]) -> StackHistoryEntry | None:
+    """Return the revision that first deployed the serving release. `history` is newest first."""
+    origin = next((r for r in history if r.State not in _SKIPPED_STATES), None)
+    if origin is None or origin.State is not DeployState.DEPLOYED:
+        return None
+    for revision in history:
+        if origin.Summary == f"{ROLLBACK_SUMMARY}{revision.Number}":
+            origin = revision
+    return origin
 
 
 class _Outage(NamedTuple):
@@ -130,6 +160,8 @@ class _DeployWatch:
         summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is ExitCode.OK and (outage := self._find_outage(status, revision)):
+            if not hints and outage.result and revision.Number > 1:
+                hints = [format_hints(f"`skep stack rollback {self._stack}` undoes this deploy.")]
             self.result = [*summary, *outage.result, *hints]
             hints = [outage.hint]
             exit_code = None if not outage.result or self._may_recover() else ExitCode.FAILED

@@ -7,18 +7,20 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 
+from msgspec.structs import replace
+
 from skep.api.access.redaction import HIDDEN
+from skep.api.behavior_changes.v0_6 import COMPOSE_KEYS_IN_PLANS
 from skep.api.labels.table.services import BUILT_FILES, BUILT_FROM
 from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.stacks import (
     IMAGE_LABEL,
-    DeployPhase,
     DeployState,
     FailedTask,
     FieldChange,
-    PlannedPhase,
     ServiceState,
     StackChange,
+    StackDefaults,
     StackHistoryEntry,
     StackPlan,
     StackRollbackPlan,
@@ -28,6 +30,7 @@ from skep.api.types.stacks import (
     WatchState,
     WatchStatus,
 )
+from skep.client.core.compose_fields import translate_fields
 from skep.client.output.terminal import Color, colored
 from skep.client.times import format_time
 
@@ -63,7 +66,7 @@ def format_plan(plan: StackPlan) -> Iterator[str]:
     """Yield a plan's changes, followed by a summary line."""
     for build in plan.Builds or ():
         yield colored("* build ", "green") + build.describe()
-    yield from format_changes(plan.Changes)
+    yield from format_changes(plan.Changes, plan.Defaults)
     counts = Counter(change.Action for change in plan.Changes)
     if plan.Errors:
         return
@@ -73,7 +76,7 @@ def format_plan(plan: StackPlan) -> Iterator[str]:
 
 def format_rollback_plan(plan: StackRollbackPlan) -> Iterator[str]:
     """Yield a rollback's changes, followed by a summary line with its revision."""
-    yield from format_changes(plan.Changes)
+    yield from format_changes(plan.Changes, plan.Defaults)
     if plan.Errors:
         return
     action = "undo the deploy of" if plan.IsAborted else "return to"
@@ -81,33 +84,45 @@ def format_rollback_plan(plan: StackRollbackPlan) -> Iterator[str]:
     yield f"A rollback would {action} revision {plan.Revision} of stack {plan.Stack}{effect}."
 
 
-def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
+def format_changes(changes: Sequence[StackChange], defaults: StackDefaults | None) -> Iterator[str]:
     """Yield one line for each changed object, and one for each of its changed fields."""
-    for change in changes:
+    has_compose_keys = defaults is not None and defaults.includes(COMPOSE_KEYS_IN_PLANS)
+    for change in _join_new_objects(changes) if has_compose_keys else changes:
         symbol, color = _ACTION_SYMBOLS[change.Action]
         effects = [*_describe_tasks(change.Tasks or TaskForecast())]
         effects += [f"as a {change.Strategy} rollout"] if change.Strategy else []
         suffix = f" ({', '.join(effects)})" if effects else ""
         yield colored(f"{symbol} {change.Kind} {change.Name}", color) + suffix
         is_new_image = any(field.Path.endswith("Spec.Image") for field in change.Fields)
-        for field in change.Fields:
-            if not (is_new_image and field.Path in _IMAGE_LABEL_PATHS):
-                yield f"    {_format_field(field)}"
+        fields = [f for f in change.Fields if not (is_new_image and f.Path in _IMAGE_LABEL_PATHS)]
+        if has_compose_keys:
+            fields = [*_translate_fields(change, fields)]
+        for field in fields:
+            old, new = (_format_value(field.Path, text) for text in (field.Old, field.New))
+            yield f"    {_COMMON_PREFIX.sub('', field.Path)}: {old} -> {new}"
 
 
-def format_phases(phases: Sequence[PlannedPhase]) -> Iterator[str]:
-    """Yield a line for each phase of a deploy, unless the deploy only changes services."""
-    if all(phase.Phase is DeployPhase.SERVICES and not phase.Jobs for phase in phases):
+def _join_new_objects(changes: Sequence[StackChange]) -> Iterator[StackChange]:
+    """Join the new objects of each kind, unless they have tasks or fields to show."""
+
+    def get_kind(change: StackChange) -> str:
+        is_plain = change.Action == "create" and change.Kind != "service" and not change.Fields
+        return change.Kind if is_plain else ""
+
+    for kind, group in groupby(changes, get_kind):
+        if kind:
+            yield StackChange(Kind=kind, Name=", ".join(c.Name for c in group), Action="create")
+        else:
+            yield from group
+
+
+def _translate_fields(change: StackChange, fields: Sequence[FieldChange]) -> Iterator[FieldChange]:
+    if change.Kind == "service":
+        yield from translate_fields(fields)
         return
-    for number, phase in enumerate(phases, 1):
-        names = {
-            "pull": [_DIGEST.sub(r"\1", image) for image in phase.Images],
-            "fill" if phase.Phase is DeployPhase.DATA else "back up": phase.Volumes,
-            "deploy": [] if phase.Images else [n for n in phase.Services if n not in phase.Jobs],
-            "run": phase.Jobs,
-        }
-        actions = "; ".join(f"{verb} {', '.join(items)}" for verb, items in names.items() if items)
-        yield f"Phase {number}, {phase.Phase}: {actions}"
+    for field in fields:
+        name, dot, key = field.Path.partition(".")
+        yield replace(field, Path=name.lower() + dot + key)
 
 
 def format_state(stack: str, revision: StackHistoryEntry) -> str:
@@ -158,11 +173,6 @@ def _describe_tasks(tasks: TaskForecast) -> Iterator[str]:
     for effect, count in counts.items():
         if count:
             yield f"{count} {'task' if count == 1 else 'tasks'} {effect}"
-
-
-def _format_field(field: FieldChange) -> str:
-    old, new = (_format_value(field.Path, text) for text in (field.Old, field.New))
-    return f"{_COMMON_PREFIX.sub('', field.Path)}: {old} -> {new}"
 
 
 def _format_value(path: str, text: str | None) -> str:

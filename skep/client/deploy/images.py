@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import SkepError, Unavailable
 from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.containers import HealthConfig
 from skep.api.types.nodes import Platform
 from skep.api.types.services import Service, ServiceSpec
 from skep.api.types.stacks import IMAGE_LABEL, NAMESPACE_LABEL, StackSpec
@@ -40,6 +41,14 @@ class _ImagePlatform(Struct, frozen=True):
 class _RemoteImage(Struct, frozen=True):
     Descriptor: _ImageDescriptor
     Platforms: list[_ImagePlatform] | None = None
+
+
+class _ImageConfig(Struct, frozen=True):
+    Healthcheck: HealthConfig | None = None
+
+
+class _LocalImage(Struct, frozen=True):
+    Config: _ImageConfig | None = None
 
 
 class ImageLookup:
@@ -90,6 +99,16 @@ def get_image(service: ServiceSpec) -> str:
         if container is not None and parse_normalized(container.Image):
             return container.Image
     return ""
+
+
+def has_health_check(api: ApiClient, image: str) -> bool:
+    """Return whether the connected node has an image, and finds a HEALTHCHECK in it."""
+    try:
+        config = api.get(api_path("images", *image.split("/"), "json"), _LocalImage).Config
+    except SkepError:
+        return False
+    test = config.Healthcheck.Test if config and config.Healthcheck else None
+    return bool(test) and test != ["NONE"]
 
 
 def pin_images(

@@ -6,22 +6,20 @@ It is `skep stack rollback`, except in the states in which that would undo the w
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_4 import SECOND_ROLLBACK
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, HURRIED_ROLLBACKS
-from skep.api.errors import Conflict, SkepError
+from skep.api.errors import Conflict
 from skep.api.types.contents import RotationState, RotationStatus, VersionUse
-from skep.api.types.releases import build_release
 from skep.api.types.rollouts import RolloutStatus
 from skep.api.types.stacks import ROLLBACK_SUMMARY, DeployState, StackHistoryEntry, StackStatus
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.deploy.flow import roll_back_stack
-from skep.client.deploy.follow import watch_deploy
+from skep.client.deploy.follow import describe_serving_release, watch_deploy
 from skep.client.deploy.options import RollbackOptions
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import print_object
@@ -29,7 +27,6 @@ from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import wait
 
-_SKIPPED_STATES = (DeployState.ROLLED_BACK, DeployState.SUPERSEDED)
 _UNDONE_STATES = (RotationState.ROLLING_BACK, RotationState.ROLLED_BACK)
 
 
@@ -65,25 +62,8 @@ def _name_release(api: ApiClient, options: RollbackOptions, exit_code: ExitCode)
     """Print the release at which a successful rollback has ended, and return the exit code."""
     if exit_code or options.dry_run or options.wait.detach or not options.wait.prints_text:
         return exit_code
-    with suppress(SkepError):  # the rollback has succeeded, even if this request fails
-        history = api.get(api_path("stacks", options.stack, "revisions"), list[StackHistoryEntry])
-        if origin := _find_serving_origin(history):
-            release = build_release(origin.Number, origin.Commit, origin.Message or origin.Summary)
-            print_lines(
-                [f"Stack {options.stack} runs the release of revision {release.describe()}."]
-            )
+    print_lines(describe_serving_release(api, options.stack))
     return exit_code
-
-
-def _find_serving_origin(history: Sequence[StackHistoryEntry]) -> StackHistoryEntry | None:
-    """Return the revision that first deployed the serving release. `history` is newest first."""
-    origin = next((r for r in history if r.State not in _SKIPPED_STATES), None)
-    if origin is None or origin.State is not DeployState.DEPLOYED:
-        return None
-    for revision in history:
-        if origin.Summary == f"{ROLLBACK_SUMMARY}{revision.Number}":
-            origin = revision
-    return origin
 
 
 def _is_rollback(revision: StackHistoryEntry) -> bool:

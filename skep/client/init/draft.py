@@ -15,7 +15,6 @@ from pathlib import Path
 from skep.api.errors import SkepError
 from skep.api.types.stack_builds import BuildSettings
 from skep.client.builds.core.outline import read_outline
-from skep.client.compose.core.build_schema import IMAGE_SCHEME
 from skep.client.compose.core.report import ComposeError, Location
 from skep.client.compose.core.values import Section
 from skep.client.compose.files import Files, detect_encoding
@@ -83,7 +82,7 @@ def _find_image(service: Section, files: Files) -> BaseImage:
     settings = BuildSettings(Target=build.get("target", ""), Args=args)
     program = read_outline(text.encode(errors="replace"), settings).program
     command = (*program.entrypoint, *program.command)
-    return BaseImage(program.base.removeprefix(IMAGE_SCHEME), program.has_health_check, command)
+    return BaseImage(program.base_image, program.has_health_check, command)
 
 
 def save(path: str, data: bytes) -> None:

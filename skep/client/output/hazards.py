@@ -15,9 +15,10 @@ def merge_hazards(first: Iterable[Hazard], second: Iterable[Hazard]) -> list[Haz
 
 
 def print_hazards(hazards: Iterable[Hazard]) -> None:
-    """Write each hazard and its remedy to the standard error. Call this before other output."""
+    """Write each hazard and its remedy to the standard error; as a warning, unless it blocks."""
     for hazard in hazards:
-        title = colored(f"Hazard ({hazard.Kind}):", "red")
+        title = f"{'Hazard' if hazard.Name else 'Warning'} ({hazard.Kind}):"
+        title = colored(title, "red" if hazard.Name else "yellow")
         print_error(f"{title} {hazard.Object}: {hazard.Message}\n  Remedy: {hazard.Remedy}")
         if hazard.Name:
             print_error(f"  Name: {hazard.Name}")

@@ -32,7 +32,7 @@ from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 FOLDER = Path(__file__).parents[2] / "data/projects"
 TAGS = ("1", "2")
-_DOWNTIME = re.compile(r"Hazard \(downtime\): .* the old one stops first, .*\n  Remedy: .*\n")
+_DOWNTIME = re.compile(r"Warning \(downtime\): .* the old one stops first, .*\n  Remedy: .*\n")
 _NOTE = re.compile(r"^Note \(([-\w]+)\): (.*?): (.*)\n", re.MULTILINE)
 _USUAL_NAMES = ("docker-compose.yml", "compose.yml")
 
@@ -67,7 +67,6 @@ class Project:
     def deploy(self, tag):
         """Deploy the images with this tag, and check that the project works."""
         messages = self._run_stack("deploy", tag)
-        assert set(_NOTE.findall(messages)) & set(self.shown_notes) == set()
         self.shown_notes += _NOTE.findall(messages)
         messages = _NOTE.sub("", messages)
         # Compose has these gaps too: it stops each container before it starts the next.
@@ -106,7 +105,7 @@ class Project:
                 (self.folder / path).write_text(text)
         flags = [] if self.file_name in _USUAL_NAMES else ["-c", self.file_name]
         result = subprocess.run(
-            [Path(sys.executable).with_name("skep"), "stack", command, *flags],
+            [Path(sys.executable).with_name("skep"), "stack", command, "--all-notes", *flags],
             cwd=self.folder,
             env={
                 "PATH": os.environ["PATH"],
@@ -122,8 +121,7 @@ class Project:
             check=False,
         )
         assert result.returncode == exit_code, result.stdout + result.stderr
-        # A plan's phases are on the standard error too, but ask for no action.
-        return re.sub(r"(?m)^Phase \d+, .*\n", "", result.stderr)
+        return result.stderr
 
     def _check_single_run(self, name, tag):
         def list_states():

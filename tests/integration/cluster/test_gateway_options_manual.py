@@ -205,4 +205,4 @@ def test_stack_file_needs_to_mount_neither_the_secret_nor_the_page(swarm):
     swarm[0].docker("service", "update", "-d", "--label-add=skep.http.maintenance=on", "wiki_web")
     assert wait_for(swarm, 503, host, **login("secret")).body == b"closed"
     plan = shell.run(swarm[0], "skep stack plan -c wiki.yaml wiki || true")
-    assert "Hazard (access): service wiki_web: its maintenance ends" in plan
+    assert "Warning (access): service wiki_web: its maintenance ends" in plan

@@ -136,7 +136,7 @@ def test_lines_of_a_secret_are_variables_and_no_plan_prints_a_value(swarm: Clust
     for text in (
         "Running cat for secret env_settings",
         "the file's value is outdated and is not deployed",
-        "Env.PLAIN: (hidden) -> (hidden)",
+        "environment.PLAIN: (hidden) -> (hidden)",
         "A rollback would return to revision 1 of stack env.",
         "line 1: expected NAME=value",
     ):

@@ -97,6 +97,38 @@ def test_manual_deploys_a_change_and_an_unchanged_source_replaces_no_task(manage
     assert fetch_page(manager) == "version 1\n"
 
 
+def test_sound_deploys_of_a_server_with_a_database_print_12_and_then_8_lines(manager):
+    compose = """name: terse
+services:
+  web:
+    build: .
+    init: true
+    ports: ["8090:80"]
+    secrets: [password, session_key]
+    depends_on: {db: {condition: service_healthy}}
+  db:
+    image: busybox
+    command: [httpd, -f, -p, "5432"]
+    init: true
+    healthcheck: {test: "pidof httpd", interval: 1s}
+    secrets: [password]
+    volumes: ["rows:/var/lib/postgresql/data"]
+volumes: {rows: }
+secrets:
+  password: {file: key.txt}
+  session_key: {file: key.txt}"""
+    dockerfile = example("deploy-a-stack.md", "Dockerfile")
+    files = {"compose.yaml": compose, "Dockerfile": dockerfile, "index.html": "1", "key.txt": "k"}
+    write(manager, files)
+
+    first = shell.run(manager, "skep deploy")
+    later = shell.run(manager, "printf 2 > index.html; skep deploy")
+
+    assert manager.run("curl", "-s", "--max-time", "5", "http://127.0.0.1:8090/") == "2"
+    assert len(first.splitlines()) <= 12, first
+    assert len(later.splitlines()) <= 8, later
+
+
 def test_secret_reaches_the_step_and_no_disk(swarm, manager):
     write(manager, {"secrets.yaml": STACK_WITH_BUILD_SECRET})
     token = os.urandom(12).hex()
@@ -334,7 +366,7 @@ volumes: {rows: }"""
 
 def test_deploy_names_hidden_files_and_an_ignored_image(manager):
     manager.docker("tag", "busybox", "localhost:1/own")
-    # A stack prints each note once, and its history outlives the test.
+    # A stack's history outlives the test.
     compose = f"""name: hidden{os.urandom(4).hex()}
 services:
   a: {{build: ., image: "localhost:1/own", volumes: [/same, /empty, /missing], {IDLE}}}"""
@@ -344,7 +376,7 @@ RUN mkdir /same /empty; echo 1 > /same/f; cp /dist/f /empty/.keep
 VOLUME /dist"""
     write(manager, {"compose.yaml": compose, "Dockerfile": dockerfile, "f": "1"})
 
-    output = shell.run(manager, "skep stack deploy; printf 2 > f; skep stack deploy")
+    output = shell.run(manager, "skep stack deploy --all-notes; printf 2 > f; skep stack deploy")
 
     assert re.findall(r"the volume at (\S+) gets", output) == ["/dist", "/same"]
     assert re.findall(r"has other files at (\S+),", output) == ["/dist"]

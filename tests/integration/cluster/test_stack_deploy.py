@@ -142,7 +142,7 @@ def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower:
 
     output = shell.run(follower, example("deploy-a-stack.md", "plan", LOCAL))
     assert "~ service blog_web (3 tasks replaced)" in output
-    assert "    Image: blog:1 -> blog:2" in output
+    assert "    image: blog:1 -> blog:2" in output
 
     (shell.home(follower) / "api-key.txt").write_text("second")
     shell.run(follower, example("deploy-a-stack.md", "planned", LOCAL))
@@ -193,7 +193,7 @@ def test_stack_of_docker_is_taken_over_and_images_are_pinned_alike(follower: Hos
     ) * 2
     anonymous = shell.run(follower, "sed s/10.77/10.78/ idle.yml | skep stack plan -c - other")
     assert f"Remedy: run `docker login {REGISTRY}`, and deploy with --with-registry" in anonymous
-    assert "Hazard (registry)" not in warnings  # the nodes have the login of the first deploy
+    assert "(registry)" not in warnings  # the nodes have the login of the first deploy
     output = shell.run(follower, plan, exit_code=7)
     assert f"    Image: {REGISTRY}/blog:latest@sha256:" in output
     shell.run(follower, f"skep stack deploy --detach=false {arguments}")
@@ -225,7 +225,7 @@ def test_missing_image_and_failed_migration_leave_the_release_running(follower: 
     assert "cannot pull its image on host" in output
 
     output = shell.run(follower, f"IMAGE=blog:2 EXIT=3 {deploy}", exit_code=1)
-    assert "Phase 2, jobs: run migrated_migrate" in output
+    assert "~ service migrated_migrate" in output
     assert "service migrated_migrate: a task failed: task: non-zero exit (3)" in output
 
     assert [task["ID"]] == [task["ID"] for task in running_tasks(follower, "migrated_web")]

@@ -28,7 +28,7 @@ def test_good_release_fails_no_request(shop):
 
     check_site(shop)
     assert max(shop.customer.acknowledged.copy().items())[1].startswith("last order")
-    assert "Hazard" not in output
+    assert not re.search(r"(Hazard|Warning) \(", output)
     assert shop.customer.failures == []
 
 

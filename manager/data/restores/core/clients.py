@@ -21,9 +21,10 @@ def iter_client_warnings(tx: Transaction, restore: Restore, group: DataGroup) ->
     specs = {s.spec.Name: s.spec for s in services if _may_cache_rows(tx, s)}
     if clients := sorted(specs.keys() - {slot.name for slot in group.slots}):
         target = f"SERVICE` for each client among {', '.join(clients)}"
+        # Without --detach, docker would wait at a rollout's pause, and nobody could promote it.
         yield (
             "the restore does not restart the database's clients, which can fail on cached data: "
-            "afterwards, run `docker service update --force "
+            "afterwards, run `docker service update --detach --force "
             + (target if clients[1:] else f"{clients[0]}`")
         )
     for name in clients:

@@ -37,6 +37,11 @@ class Program:
     command: tuple[str, ...] = ()
     has_health_check: bool = False
 
+    @property
+    def base_image(self) -> str:
+        """The name of the base, if it is an image."""
+        return self.base.removeprefix(IMAGE_SCHEME)
+
     def starts_database(self, base_image: str) -> bool:
         """Return whether the image starts its base's database server, and not a tool."""
         # A wrapper around the official entrypoint gets the server's command as CMD.

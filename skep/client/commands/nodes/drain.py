@@ -63,10 +63,10 @@ def _add_drain_arguments(parser: argparse.ArgumentParser) -> None:
         help="first move the nodes' volumes to other nodes, as `skep volume move` does",
     )
     parser.add_argument(
-        "--dry-run", action="store_true", help="show the hazards and the moves, and change nothing"
+        "--dry-run", action="store_true", help="show the warnings and the moves, and change nothing"
     )
     parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the drain")
-    parser.add_argument("-q", "--quiet", action="store_true", help="print only hazards")
+    parser.add_argument("-q", "--quiet", action="store_true", help="print only warnings")
     add_timeout_flag(parser)
 
 
@@ -205,7 +205,7 @@ def _try_fetch_plan(
         return _fetch_plan(api, nodes, request)
     except ErrorResponse as error:
         if error.http_status >= 500:  # a 4xx error is reported by the drain request itself
-            print_warning(f"the drain's hazards are unknown: {error.message}")
+            print_warning(f"the drain's warnings are unknown: {error.message}")
         return None
 
 
@@ -263,7 +263,7 @@ def _activate(args: argparse.Namespace) -> None:
 
 DRAIN = Command(
     description="Move the tasks of nodes to other nodes, and wait until the nodes are empty. The "
-    "drain's hazards are printed first. For a node that is already being drained, wait for that "
+    "drain's warnings are printed first. For a node that is already being drained, wait for that "
     "drain. Exit with 6 if the deadline stopped tasks, with 3 if a service is left waiting for the "
     "node that has its volume, and with 1 if a drain was cancelled.",
     examples=(

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
+from skep.api.behavior_changes.v0_6 import RUNNING_TASKS_IN_PS
+from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.services import Service
+from skep.api.types.tasks import Task
 from skep.client.command import Command
-from skep.client.commands.listings import STACK_PS, add_task_flags
+from skep.client.commands.listings import STACK_PS, add_task_flags, fetch_stack_tasks, print_tasks
 from skep.client.commands.project.lookup import find_service, require_service
 from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.stacks import logs
+from skep.client.connection.api_client import ApiClient, api_path, connect
+from skep.client.connection.objects import fetch_if_allowed
+from skep.client.core.listing_rows import TaskNotes, select_current_tasks
 
 
 def _add_ps_arguments(parser: argparse.ArgumentParser) -> None:
@@ -19,13 +28,39 @@ def _add_ps_arguments(parser: argparse.ArgumentParser) -> None:
     )
     add_project_flags(parser)
     add_task_flags(parser)
+    parser.add_argument("-a", "--all", action="store_true", help="also show the stopped tasks")
 
 
 def _list_tasks(args: argparse.Namespace) -> int | None:
     with open_stack(args, "For a node's containers, run `docker ps`.") as stack:
         names = [require_service(stack, name) for name in args.services]
         args.filter = [*args.filter, *(("service", name) for name in names)]
-        return STACK_PS.run(args)
+        if not stack.Defaults.includes(RUNNING_TASKS_IN_PS):
+            return STACK_PS.run(args)
+        api = connect(args)
+        tasks, services = fetch_stack_tasks(api, args)
+        if not (args.all or args.filter):
+            tasks = select_current_tasks(tasks)
+        ports = {service.ID: service.Endpoint.Ports for service in services}
+        notes = TaskNotes(ports, _fetch_sides(api, tasks, services))
+        print_tasks(api, args, tasks, services, should_truncate=not args.no_trunc, notes=notes)
+        return None
+
+
+def _fetch_sides(
+    api: ApiClient, tasks: Sequence[Task], services: Sequence[Service]
+) -> dict[str, str]:
+    """Return the side of each task whose service has a rollout in progress."""
+    rollouts = fetch_if_allowed(api, "/cluster/rollouts", list[RolloutStatus]) or ()
+    names = {rollout.Service for rollout in rollouts}
+    sides: dict[str, str] = {}
+    for service in (service for service in services if service.Spec.Name in names):
+        path = api_path("services", service.ID, "rollout")
+        new_ids = api.get(path, RolloutStatus, query={"tasks": True}).NewTaskIDs
+        if new_ids is not UNSET:  # the rollout may have just ended
+            sides |= {task.ID: "stable" for task in tasks if task.ServiceID == service.ID}
+            sides |= dict.fromkeys(new_ids, "canary")
+    return sides
 
 
 def _add_logs_arguments(parser: argparse.ArgumentParser) -> None:
@@ -42,9 +77,10 @@ def _show_logs(args: argparse.Namespace) -> int | None:
 
 
 PS = Command(
-    description="List the project's tasks on all nodes. A slot's earlier tasks follow its newest. "
-    "Exit with 1 if there are none.",
-    examples=("skep ps", "skep ps --no-trunc web", "skep ps -f desired-state=running"),
+    description="List the project's running tasks on all nodes, with their ports and their side in "
+    "a rollout. With a service's name, a filter or --all, a slot's stopped tasks follow. Exit with "
+    "1 if the stack has no tasks at all.",
+    examples=("skep ps", "skep ps --no-trunc web", "skep ps --all"),
     add_arguments=_add_ps_arguments,
     run=_list_tasks,
 )

@@ -140,7 +140,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--all-notes",
         action="store_true",
-        help="also print the guesses and differences from Compose that a deploy has already shown",
+        help="print all of Skep's guesses, and the differences from Compose",
     )
     _add_hotfix_flags(parser)
     _add_accept_flag(parser)

@@ -59,8 +59,9 @@ def _iter_life_cycle_texts(service: Section, spec: ServiceSpec) -> Iterator[_Tex
     if not service.get("restart") and "restart_policy" not in deploy:
         yield (
             "restart",
-            "restarted after a failure, and after exit code 0 only if it serves a port or changes",
-            'write `restart: always`, `on-failure` or `"no"`',
+            "without `restart`, a task that crashes is restarted, but one that exits with 0 stays "
+            "stopped until its next change, unless it serves a port",
+            'to choose, write `restart: always`, `on-failure` or `"no"`',
         )
     is_checked = check.get("test") not in (None, ["NONE"]) and not check.get("disable")
     if is_checked and "start_period" not in check:

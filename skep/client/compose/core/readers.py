@@ -228,12 +228,27 @@ def _report_unknown_key(key: str, entry: Value, keys: Collection[str], docker_al
     if key == LABEL_BLOCK and not entry.node.has_anchor:
         entry.report.warn(entry.location, MISPLACED_BLOCK)
     if key.startswith("x-"):
+        may_be_block = key != LABEL_BLOCK and not entry.node.has_anchor
+        if may_be_block and LABEL_BLOCK in keys and _is_mistyped_block(key):
+            entry.report.warn(entry.location, f"ignored: did you mean {LABEL_BLOCK}?")
         return
     message = "unknown key" + entry.report.suggest(key, keys)
     if docker_allows and not entry.report.is_compose:
         entry.report.warn(entry.location, message)
     else:
         entry.report.reject(entry.location, message)
+
+
+def _is_mistyped_block(key: str) -> bool:
+    """Return whether a key differs from `x-skep` in one letter, in their order or in their case."""
+    key = key.lower()
+    if len(key) == len(LABEL_BLOCK):
+        differences = sum(a != b for a, b in zip(key, LABEL_BLOCK, strict=True))
+        return differences <= 1 or sorted(key) == sorted(LABEL_BLOCK)
+    shorter, longer = sorted((key, LABEL_BLOCK), key=len)
+    return len(longer) == len(shorter) + 1 and any(
+        longer[:index] + longer[index + 1 :] == shorter for index in range(len(longer))
+    )
 
 
 def assignments(default: str | None) -> Reader:

@@ -702,6 +702,14 @@ export interface RolloutCheck {
   Values: Record<string, number>;
 }
 
+export interface RolloutProgress {
+  Step: number;
+  StepCount: number;
+  Share: number;
+  WaitsFor: string;
+  Message: string;
+}
+
 export interface RolloutResult {
   Strategy: string;
   State: string;
@@ -760,6 +768,7 @@ export interface RolloutStatus {
   NotificationError: string;
   StableRelease: StackRelease | null;
   NewRelease: StackRelease | null;
+  NewTaskIDs?: Array<string>;
   Sides: Array<RolloutSide>;
   Checks: Array<RolloutCheck>;
 }
@@ -1012,6 +1021,7 @@ export interface StackServiceStatus {
   Message: string;
   Unproven: string;
   IsDown?: boolean;
+  Rollout?: RolloutProgress;
 }
 
 export interface StackStatus {

@@ -222,7 +222,7 @@ def test_restore_of_a_database_names_its_running_clients(world, target, is_warne
 
     warning = (
         "the restore does not restart the database's clients, which can fail on cached data: "
-        "afterwards, run `docker service update --force shop_web`"
+        "afterwards, run `docker service update --detach --force shop_web`"
     )
     assert [text for text in plan.Warnings if "clients" in text] == [warning] * is_warned
 

@@ -227,6 +227,8 @@ def test_included_file_has_its_own_variables(folder: Folder) -> None:
             "x-skep: {canary: true}",
             "x-skep.canary: ignored: unknown key; did you mean rollout.strategy: canary?",
         ),
+        ("x-skeb: {stateful: true}", "x-skeb: ignored: did you mean x-skep?"),
+        ("x-Skp: {stateful: true}", "x-Skp: ignored: did you mean x-skep?"),
         ("x-skep: [a]", "x-skep: ignored: it is not a mapping of labels"),
         ("x-skep: true", "x-skep: ignored: it is not a mapping of labels"),
         (

@@ -43,7 +43,7 @@ def test_deploy_has_its_address_expiry_hazards_and_changes(daemon):
         "### Deployed: `shop`",
         "- Address: <https://pr-12.test>\n- Expires: 2027-01-05 12:00:00 UTC\n"
         "- Stack: `shop`, revision 2\n- Commit: `abc`",
-        "**Hazards**",
+        "**Warnings**",
         "```text\ndata: service shop_db: it has no volume\n```",
         "**Changes**",
         "```diff\n~ service shop_web\n    Image: (none) -> web:2\n```\n",

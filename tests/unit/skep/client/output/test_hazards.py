@@ -11,5 +11,11 @@ def test_hazard_is_printed_with_its_remedy_on_the_standard_error(capsys):
 
     print_hazards([hazard])
 
-    expected = "Hazard (data): service shop_db: it moves\\x1b[2J\n  Remedy: pin it\n"
+    expected = "Warning (data): service shop_db: it moves\\x1b[2J\n  Remedy: pin it\n"
     assert tuple(capsys.readouterr()) == ("", expected)
+
+
+def test_only_a_hazard_that_blocks_is_called_one(capsys):
+    print_hazards([Hazard(Kind="data", Object="service db", Message="m", Remedy="r", Name="n")])
+
+    assert capsys.readouterr().err == "Hazard (data): service db: m\n  Remedy: r\n  Name: n\n"

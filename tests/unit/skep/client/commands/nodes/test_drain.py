@@ -9,7 +9,7 @@ from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 
 HAZARD = {"Kind": "data", "Object": "service db", "Message": "it is lost", "Remedy": "adopt it"}
 MOVE = {"Step": 1, "ID": "t", "Name": "db.1", "From": "a", "To": "b", "Action": "stop-first"}
-HAZARD_LINES = "Hazard (data): service db: it is lost\n  Remedy: adopt it\n"
+HAZARD_LINES = "Warning (data): service db: it is lost\n  Remedy: adopt it\n"
 
 
 @pytest.fixture

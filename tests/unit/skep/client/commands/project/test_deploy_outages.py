@@ -61,6 +61,7 @@ def test_requests_that_keep_failing(project, shop, monkeypatch, defaults, failin
     output = deploy(project, "v2", exit_code=exit_code)
 
     assert ("shop_web: 20 % of requests fail" in output) == bool(exit_code)
+    assert ("`skep rollback` undoes this deploy" in output) == bool(exit_code)
     assert shop.revision.State == "deployed"
 
 

@@ -143,7 +143,7 @@ def test_preview_of_any_branch_passes_no_gate_and_stays_a_preview(project, monke
     Path("compose.yaml").write_text(DECLARED.replace("web", "w" * 40))
     flag = f"--env {shlex.quote(name)}"
 
-    assert "a preview has one replica" in project.skep(f"{DEPLOY} {flag} --ttl 1d")
+    assert "a preview has one replica" in project.skep(f"{DEPLOY} {flag} --ttl 1d --all-notes")
     monkeypatch.setenv("IMAGE", "v2")
     assert "is deployed" in project.skep(f"{DEPLOY} {flag} --until-paused")
     assert len(project.skep(f"ps -q -f desired-state=running {flag}").split()) == 1
