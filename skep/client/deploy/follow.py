@@ -14,7 +14,6 @@ from skep.api.errors import NotFound, SkepError
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.releases import build_release
 from skep.api.types.stacks import (
-    ROLLBACK_SUMMARY,
     DeployState,
     ServiceState,
     StackErrors,
@@ -95,7 +94,7 @@ def _find_serving_origin(history: Sequence[StackHistoryEntry]) -> StackHistoryEn
     if origin is None or origin.State is not DeployState.DEPLOYED:
         return None
     for revision in history:
-        if origin.Summary == f"{ROLLBACK_SUMMARY}{revision.Number}":
+        if origin.restored_number == revision.Number:
             origin = revision
     return origin
 
@@ -181,7 +180,7 @@ class _DeployWatch:
 
     def _find_outage(self, status: StackStatus, revision: StackHistoryEntry) -> _Outage | None:
         # A rollback that has worked must not fail, since its retry would go further back.
-        if revision.Summary.startswith(ROLLBACK_SUMMARY):
+        if revision.restored_number:
             return None
         if down := ", ".join(service.Name for service in status.Services if service.IsDown):
             outage = f"No task of {down} is healthy: `skep status` shows the cause."

@@ -15,7 +15,7 @@ from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, HURRIED_ROLLBACKS
 from skep.api.errors import Conflict
 from skep.api.types.contents import RotationState, RotationStatus, VersionUse
 from skep.api.types.rollouts import RolloutStatus
-from skep.api.types.stacks import ROLLBACK_SUMMARY, DeployState, StackHistoryEntry, StackStatus
+from skep.api.types.stacks import DeployState, StackHistoryEntry, StackStatus
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.deploy.flow import roll_back_stack
@@ -37,7 +37,7 @@ def undo_newest_change(api: ApiClient, stack: StackStatus, options: RollbackOpti
     if revision is not None and not revision.State.is_final:
         can_hurry = options.now and stack.Defaults.includes(HURRIED_ROLLBACKS)
         is_hurried = can_hurry and revision.State is DeployState.DEPLOYING and not options.dry_run
-        if _is_rollback(revision) and not options.to and not is_hurried:
+        if revision.restored_number and not options.to and not is_hurried:
             return _name_release(api, options, _join_rollback(api, options, stack, revision))
         return _name_release(api, options, roll_back_stack(api, options))
     if not options.to:
@@ -66,10 +66,6 @@ def _name_release(api: ApiClient, options: RollbackOptions, exit_code: ExitCode)
     return exit_code
 
 
-def _is_rollback(revision: StackHistoryEntry) -> bool:
-    return revision.Summary.startswith(ROLLBACK_SUMMARY)
-
-
 def _join_rollback(
     api: ApiClient, options: RollbackOptions, stack: StackStatus, revision: StackHistoryEntry
 ) -> ExitCode:
@@ -91,7 +87,7 @@ def _join_rollback(
 def _check_last_result(stack: StackStatus, revision: StackHistoryEntry) -> None:
     """Reject a rollback that would end at the release that the previous rollback tried to leave."""
     advice = f"choose a revision from `skep stack history {stack.Name}` with --to"
-    if not _is_rollback(revision):
+    if not revision.restored_number:
         if revision.State is DeployState.ROLLED_BACK:
             print_warning(
                 f"revision {revision.Number} is already rolled back, so the serving release "
