@@ -1,14 +1,15 @@
-"""Suggest the project's names and daily verbs in `skep secret` and `skep config`."""
+"""Suggest the project's names and daily verbs in `skep secret`, `config` and `volume`."""
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 
 from skep.api.behavior_changes.v0_5 import PROJECT_HINTS
 from skep.api.errors import SkepError
+from skep.api.types.volume_listing import VolumeListing
 from skep.client.commands.project.lookup import (
     fetch_stack,
     find_optional_project,
@@ -45,8 +46,37 @@ def suggest_full_name(
             if project := _find_project(api):
                 full_name = f"{project.stack}_{name}"
                 api.call("GET", api_path(f"{kind}s", full_name, "versions"))
-                return f"\nDid you mean {full_name}? A stack's {kind}s have its name as a prefix."
+                return _format_suggestion(kind, full_name)
     return ""
+
+
+def with_volume_hint(run: _Run) -> _Run:
+    """Wrap a command, so that its error for an unknown volume suggests the full name."""
+
+    def run_with_hint(args: argparse.Namespace) -> int | None:
+        try:
+            return run(args)
+        except ErrorResponse as error:
+            if error.http_status in (HTTPStatus.NOT_FOUND, HTTPStatus.FORBIDDEN):
+                names = args.volumes if "volumes" in args else [args.volume]
+                error.message += _suggest_volume(connect(args), names)
+            raise
+
+    return run_with_hint
+
+
+def _suggest_volume(api: ApiClient, names: Sequence[str]) -> str:
+    with suppress(SkepError):
+        if project := _find_project(api):
+            known = {volume.Name for volume in api.get("/cluster/volumes", VolumeListing).Items}
+            for name in names:
+                if name not in known and (full_name := f"{project.stack}_{name}") in known:
+                    return _format_suggestion("volume", full_name)
+    return ""
+
+
+def _format_suggestion(kind: str, full_name: str) -> str:
+    return f"\nDid you mean {full_name}? A stack's {kind}s have its name as a prefix."
 
 
 def suggest_promotion(api: ApiClient, service: str) -> str:

@@ -14,6 +14,7 @@ from skep.api.types.backups import (
 )
 from skep.api.types.volume_operations import VolumeOperationStatus
 from skep.client.command import Command
+from skep.client.commands.project.hints import with_volume_hint
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations
 from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode
@@ -97,7 +98,7 @@ BACKUP = Command(
     "are copied to the swarm's repository.",
     examples=("skep volume backup shop_rows", "skep volume backup shop_rows shop_uploads --detach"),
     add_arguments=_add_backup_arguments,
-    run=_back_up,
+    run=with_volume_hint(_back_up),
 )
 TRIAL = Command(
     description="Verify a volume's last backup now. Skep restores the backup into temporary "
@@ -106,7 +107,7 @@ TRIAL = Command(
     "running.",
     examples=("skep volume trial shop_rows",),
     add_arguments=_add_trial_arguments,
-    run=_try_backup,
+    run=with_volume_hint(_try_backup),
 )
 CHECK = Command(
     description="Check backup repositories, and read back a different quarter of their data each "

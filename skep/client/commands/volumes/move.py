@@ -8,6 +8,7 @@ from skep.api.errors import Unsupported
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.command import Command
+from skep.client.commands.project.hints import with_volume_hint
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
 from skep.client.exit_codes import ExitCode
@@ -59,5 +60,5 @@ MOVE = Command(
     "mount move together. The old node keeps its copies until `skep volume prune`.",
     examples=("skep volume move shop_rows node3", "skep volume move shop_rows node3 --dry-run"),
     add_arguments=_add_arguments,
-    run=_move,
+    run=with_volume_hint(_move),
 )

@@ -21,6 +21,7 @@ from skep.api.types.volume_operations import (
     VolumeOperationStatus,
 )
 from skep.client.command import Command, UsageError
+from skep.client.commands.project.hints import with_volume_hint
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.exit_codes import ExitCode
@@ -222,7 +223,7 @@ BACKUPS = Command(
     description="List the snapshots of a volume, or of all volumes, oldest first.",
     examples=("skep volume backups", "skep volume backups shop_rows"),
     add_arguments=_add_list_arguments,
-    run=_list,
+    run=with_volume_hint(_list),
 )
 RESTORE = Command(
     description="Restore a volume and the volumes that were backed up with it, by default from "
@@ -236,5 +237,5 @@ RESTORE = Command(
         "skep volume restore shop_rows --from-copy shop_rows.replaced-k3x9q2mw --replace",
     ),
     add_arguments=_add_restore_arguments,
-    run=_restore,
+    run=with_volume_hint(_restore),
 )

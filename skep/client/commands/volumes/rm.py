@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from skep.api.types.volume_listing import VolumeRemoval, VolumeRemoveRequest
 from skep.client.command import Command, UsageError
 from skep.client.commands.monitoring.top_format import format_bytes
+from skep.client.commands.project.hints import with_volume_hint
 from skep.client.connection.api_client import connect
 from skep.client.machines.plan import add_plan_flags, confirm_plan, print_plan
 from skep.client.output.terminal import print_lines
@@ -61,5 +62,5 @@ RM = Command(
     "node does not answer. Snapshots stay: see `skep volume forget`.",
     examples=("skep volume rm shop_rows", "skep volume rm shop_rows --node node2 --dry-run"),
     add_arguments=_add_arguments,
-    run=_remove,
+    run=with_volume_hint(_remove),
 )

@@ -43,3 +43,11 @@ def test_rotation_suggests_the_daily_verb_only_for_the_projects_service(
     output = project.skep("secret rotate --timeout 1m shop_key new.txt", 4)
 
     assert f"waiting for `skep {command}`" in output
+
+
+@pytest.mark.parametrize("line", ["backup {}", "move {} host-w1"])
+def test_error_suggests_the_full_name_of_a_volume(project: Project, scripted_daemon, line) -> None:
+    scripted_daemon.responses["/cluster/volumes"] = {"Items": [{"Name": "shop_rows"}], "Total": 1}
+
+    assert "Did you mean shop_rows?" in project.skep(f"volume {line.format('rows')}", 1)
+    assert "Did you mean" not in project.skep(f"volume {line.format('other')}", 1)
