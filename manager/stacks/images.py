@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.core.slots import list_eligible_node_ids
-from manager.reporting.finding import join_names
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.write.services import inherit_stored_fields
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.image_registry import get_registry
-from manager.state.queries.local_images import find_local_image
-from manager.state.queries.node_status import get_node_name
 from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv, check_changes
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest
 
@@ -49,37 +44,13 @@ class StackImages(Struct, frozen=True):
         for name, admission in self.admissions.items():
             service = changeset.tx.services.find(name=name)
             if admission.is_refused:
-                changeset.errors.append(f"service {name}: {admission.violation}")
+                changeset.refuse("service", name, admission.violation)
             elif service is not None and changeset.owns(service.spec.Labels):
                 changeset.warn("service", name, admission.record(changeset.tx, service.id))
 
     def _pin(self, spec: ServiceSpec) -> ServiceSpec:
         admission = self.admissions.get(spec.Name)
         return spec if admission is None else admission.pin(spec)
-
-
-def warn_of_older_nodes(changeset: Changeset, older_ids: Collection[str]) -> None:
-    """Name the nodes that must pull the changed services' images from registries themselves."""
-    if not older_ids:
-        return
-    tx = changeset.tx
-    names = [change.Name for change in changeset.changes if change.Kind == "service"]
-    node_ids = {
-        node_id
-        for service in filter(None, (tx.services.find(name=name) for name in names))
-        if not service.is_removed
-        and not BUILT_FROM.read(service.spec.Labels)
-        and find_local_image(tx, service, service.spec.TaskTemplate) is None
-        for node_id in list_eligible_node_ids(tx, service)
-        if node_id in older_ids
-    }
-    if node_ids:
-        nodes = join_names([get_node_name(tx, node_id) for node_id in node_ids])
-        warning = (
-            f"a release before 0.4.0 runs on {nodes}, and pulls images from their registries "
-            "instead of other nodes"
-        )
-        changeset.warn("stack", changeset.stack, [warning])
 
 
 async def check_request_images(env: TrustEnv, request: StackDeployRequest) -> StackImages:

@@ -11,11 +11,11 @@ import structlog
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.reporting.traffic_verdicts import TrafficVerdicts
+from manager.stacks.deploy import advance_deploy
 from manager.stacks.machine import advance
 from manager.stacks.progress.failed_tasks import is_failure, select_failed_tasks
 from manager.stacks.steps.table import assess_deploy, find_work, list_step_failures
 from manager.stacks.task_output import read_failed_tasks
-from manager.stacks.transitions import advance_deploy
 from manager.stacks.watcher import CHECK_INTERVAL_NS, ReleaseWatcher
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

@@ -9,7 +9,7 @@
 
     any state in progress ─ another command replaces or removes a service ─► SUPERSEDED
 
-While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each step has a phase:
+While DEPLOYING or PAUSED, a deploy runs through its steps (steps/). Each step has a phase:
 
     IMAGES ─► BACKUPS ─► DATA ─ copied ─► DEPENDENCIES ─ ready ─► JOBS ─ complete ─► SERVICES
                                                ▲───── further jobs ─────┘
@@ -19,7 +19,7 @@ Empty steps are skipped. If a step fails, the remaining steps are discarded with
 Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
 undo the deploy. Only its own crashes (readiness.py, rollouts/core/crashes.py) or a listener on
 loopback (loopback.py) hold or fail it. A group also needs a primary at the end (primaries.py).
-The functions are pure: transitions.py performs a transition's side effects.
+The functions are pure: deploy.py performs a transition's side effects.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from manager.previews.core.progress import to_preview_event
 from manager.reporting.object_events import ObjectEvent
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.state.core.apply import StoreEvent
-from manager.state.objects.stack import DeployStep, StackRevision
+from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
 from skep.api.types.stacks import DeployState, ServiceState
 
 _MAX_ERRORS: Final = 20
@@ -172,3 +172,27 @@ def _describe(service: ServiceProgress) -> str:
 
 def _enter(revision: StackRevision, state: DeployState, now_ns: int, reason: str) -> StackRevision:
     return replace(revision, state=state, reason=reason, progress_ns=now_ns)
+
+
+def without_deploy_state(revision: StackRevision) -> StackRevision:
+    """Return an ended revision with only the fields that its history and its watch period need."""
+    is_deployed = revision.state is DeployState.DEPLOYED
+    revision = replace(
+        without_next_steps(revision),
+        snapshot=revision.snapshot if is_deployed else StackSnapshot(),
+        watched=[],
+        ready_ids=[],
+        pruned_ids=[],
+        changed_databases=[],
+        keeps_credentials=None,
+    )
+    if revision.is_watched:  # its rollback needs the rest
+        return revision
+    return replace(
+        revision,
+        baseline=StackSnapshot(),
+        created_ids=[],
+        inherited_names=[],
+        entitlements=None,
+        known_failures={},
+    )

@@ -13,7 +13,7 @@ from manager.stacks.builds import BuildPlanEnv, plan_stack_builds
 from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.manual_rollback import plan_rollback, roll_back_stack
-from manager.stacks.service_rollback import plan_service_rollback
+from manager.stacks.rollback.service import plan_service_rollback
 from manager.stacks.status import (
     compare_stack_revisions,
     inspect_errors,

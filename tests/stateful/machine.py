@@ -32,7 +32,7 @@ from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.services.update import roll_back_service, update_service
-from manager.stacks.deploy import DeployInProgress, StackRefused
+from manager.stacks.core.refusals import DeployInProgress, StackRefused
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
 from skep.api.access.principal import SYSTEM

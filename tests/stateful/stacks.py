@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from manager.rollouts.core.release import find_blocker
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.stacks.checks.table import HazardsNotAccepted
+from manager.stacks.core.refusals import HazardsNotAccepted
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.manual_rollback import roll_back_stack
 from manager.state.core.secret_references import clear_version_ids

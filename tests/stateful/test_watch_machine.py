@@ -21,8 +21,7 @@ from msgspec.structs import replace
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.stacks.checks.table import HazardsNotAccepted
-from manager.stacks.deploy import JobInProgress, StackRefused
+from manager.stacks.core.refusals import HazardsNotAccepted, JobInProgress, StackRefused
 from manager.state.queries.stacks import find_latest, list_revisions
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import StaleVersion

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from manager.allocator.core.vips import get_network_attachments
@@ -11,17 +11,16 @@ from manager.orchestrator.claims.core.hazards import serves_database
 from manager.orchestrator.core.dependencies import parse_dependencies
 from manager.reporting.finding import join_names
 from manager.secrets.core.variables import join_variable_names
-from manager.stacks.core.members import with_network_names
+from manager.stacks.checks.comparison import Comparison, Operation
+from manager.stacks.core.members import Specs, is_scaled_to_zero, is_server, with_network_names
+from manager.stacks.core.remarks import Remark, build_downtime_hazard
 from manager.state.core.transaction import Transaction
 from manager.state.queries.variables import read_content, read_variables
-from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.certificate import list_host_names
 from skep.api.labels.secret_variables import list_sources
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
-from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 
-Specs = Mapping[str, ServiceSpec]
 _HostsByNetwork = dict[str, dict[str, str]]
 """For each network, the service to which each host name resolves."""
 
@@ -44,7 +43,13 @@ def list_public_addresses(spec: ServiceSpec) -> set[str]:
     }
 
 
-def iter_public_hazards(before: Specs, after: Specs) -> Iterator[Hazard]:
+def check_public_addresses(comparison: Comparison) -> Iterator[Remark]:
+    """Name the lost ports and host names. A rollback's target has run without them before."""
+    hazards = _iter_public_hazards(comparison.before, comparison.after)
+    return hazards if comparison.operation is Operation.DEPLOY else map(Remark.as_advice, hazards)
+
+
+def _iter_public_hazards(before: Specs, after: Specs) -> Iterator[Remark]:
     """Yield a blocking hazard for each service with a port or host name that the stack loses."""
     servers = [*filter(is_server, after.values())]
     kept = {address for spec in servers for address in list_public_addresses(spec)}
@@ -60,11 +65,10 @@ def iter_public_hazards(before: Specs, after: Specs) -> Iterator[Hazard]:
             ).as_blocking(cause, *lost)
 
 
-def iter_host_hazards(
-    tx: Transaction, before: Specs, after: Specs, renamed: Collection[str]
-) -> Iterator[Hazard]:
+def check_host_names(comparison: Comparison) -> Iterator[Remark]:
     """Yield a blocking hazard for each service that its clients still name, but no longer reach."""
-    lost = _find_lost_hosts(before, after, ())
+    tx, before, after = comparison.tx, comparison.before, comparison.after
+    renamed, lost = comparison.successors, _find_lost_hosts(before, after, ())
     if lost:  # a service of another stack may have taken the name
         others = (s.spec for s in tx.services if not s.is_removed and s.spec.Name not in before)
         lost = _find_lost_hosts(before, after, [with_network_names(tx, spec) for spec in others])
@@ -89,26 +93,10 @@ def iter_host_hazards(
         ).as_blocking(cause, *clients)
 
 
-def build_downtime_hazard(service_name: str, message: str, remedy: str) -> Hazard:
-    """Return a hazard for the availability of a service."""
-    kind = HazardKind.DOWNTIME.value
-    return Hazard(Kind=kind, Object=f"service {service_name}", Message=message, Remedy=remedy)
-
-
-def is_server(spec: ServiceSpec) -> bool:
-    """Return whether a service is meant to have running tasks, and is no job."""
-    return spec.Mode.ReplicatedJob is None and spec.Mode.GlobalJob is None and not _is_off(spec)
-
-
-def _is_off(spec: ServiceSpec) -> bool:
-    replicated = spec.Mode.Replicated
-    return replicated is not None and replicated.Replicas == 0 and not is_scaled_automatically(spec)
-
-
 def _explain_stop(new: ServiceSpec | None) -> str:
     if new is None:
         return "it is removed"
-    return "it is scaled to 0 replicas" if _is_off(new) else ""
+    return "it is scaled to 0 replicas" if is_scaled_to_zero(new) else ""
 
 
 def _describe_port(number: int, protocol: str) -> str:
@@ -117,7 +105,7 @@ def _describe_port(number: int, protocol: str) -> str:
 
 def _is_client(spec: ServiceSpec) -> bool:
     # A database may have the stack's env file, without using the hosts in it.
-    return not _is_off(spec) and not serves_database(spec)
+    return not is_scaled_to_zero(spec) and not serves_database(spec)
 
 
 def _find_lost_hosts(

@@ -1,14 +1,53 @@
-"""Name the volumes whose backups a deploy or a rollback ends."""
+"""Check the settings of backups, and name the backups and standby copies that a change ends."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any
 
+from manager.services.core.backup_admission import review_backups
 from manager.services.core.backup_settings import BackupSettings, list_backup_settings
+from manager.services.core.standby_admission import review_standby_copies
+from manager.stacks.checks.comparison import Comparison
+from manager.stacks.core.remarks import Remark
 from manager.state.core.transaction import Transaction
+from manager.state.queries.mounts import list_mounts
 from manager.state.queries.volume_ids import VolumeID, is_same_volume
+from skep.api.labels.row import Label
+from skep.api.labels.standby_copies import get_standby_labels
 from skep.api.labels.table.backups import BACKUP_ON_DEPLOY, BACKUP_SCHEDULE
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.labels.table.standby_copies import STANDBY_INTERVAL, STANDBY_TAKEOVER
+from skep.api.types.hazards import HazardKind
+from skep.api.types.services import ServiceSpec
+
+
+def check_settings(comparison: Comparison) -> Iterator[Remark]:
+    """Review the backups and standby copies of the volumes that the file's services mount."""
+    for review in (review_backups, review_standby_copies):
+        errors, warnings = review(comparison.tx, comparison.declared_names, comparison.pruned_names)
+        yield from (Remark.error("", text) for text in errors)
+        yield from (Remark.warning("", text) for text in warnings)
+
+
+def check_deployed_schedules(comparison: Comparison) -> Iterator[Remark]:
+    """Block a deploy that ends a schedule. A volume that is unmounted has its own hazard."""
+    before, after = (
+        {m.Source or "" for spec in specs.values() for m in list_mounts(spec.TaskTemplate)}
+        for specs in (comparison.before, comparison.after)
+    )
+    old = comparison.old_backups
+    blocking = {volume for volume, _ in old} - (before - after)
+    return iter_backup_hazards(comparison.tx, old, comparison.pruned_names, blocking)
+
+
+def check_restored_schedules(comparison: Comparison) -> Iterator[Remark]:
+    """Name the backups that a rollback ends."""
+    return iter_backup_hazards(comparison.tx, comparison.old_backups, comparison.pruned_names)
+
+
+def check_standby_copies(comparison: Comparison) -> Iterator[Remark]:
+    """Name the volumes that lose their standby copy or their takeover."""
+    return iter_standby_hazards(comparison.before.values(), comparison.after.values())
 
 
 def iter_backup_hazards(
@@ -16,7 +55,7 @@ def iter_backup_hazards(
     before: Mapping[VolumeID, BackupSettings],
     removed_names: Iterable[str] = (),
     blocking_volumes: Collection[str] = (),
-) -> Iterator[Hazard]:
+) -> Iterator[Remark]:
     """Yield a hazard for each volume that loses its schedule, or else its backups before deploys.
 
     before:         the result of `list_backup_settings` before the services were written.
@@ -37,12 +76,38 @@ def iter_backup_hazards(
             message, label = "its backups before deploys end", BACKUP_ON_DEPLOY.name
         else:
             continue
-        hazard = Hazard(
-            Kind=HazardKind.DATA.value,
-            Object=f"volume {volume}",
-            Message=message,
-            Remedy=f"if that is not intended, deploy with {label} and its other backup labels",
+        hazard = Remark.hazard(
+            HazardKind.DATA,
+            f"volume {volume}",
+            message,
+            f"if that is not intended, deploy with {label} and its other backup labels",
         )
         # Users switch the backup before deploys off to get past one that fails.
         is_blocking = label == BACKUP_SCHEDULE.name and volume in blocking_volumes
         yield hazard.as_blocking(label) if is_blocking else hazard
+
+
+def iter_standby_hazards(
+    before: Collection[ServiceSpec], after: Collection[ServiceSpec]
+) -> Iterator[Remark]:
+    """Yield a hazard for each lost copy or takeover. None blocks: the home keeps the data."""
+    copies, takeovers = (
+        _list_labelled(before, label) - _list_labelled(after, label)
+        for label in (STANDBY_INTERVAL, STANDBY_TAKEOVER)
+    )
+    for volume in sorted(copies | takeovers):
+        if volume in copies:
+            effect, name = "is deleted", STANDBY_INTERVAL.name
+        else:
+            effect, name = "no longer takes over from a lost node", STANDBY_TAKEOVER.name
+        yield Remark.hazard(
+            HazardKind.DATA,
+            f"volume {volume}",
+            f"its standby copy {effect}",
+            f"if that is not intended, deploy with {name}",
+        )
+
+
+def _list_labelled(specs: Collection[ServiceSpec], label: Label[Any]) -> set[str]:
+    mounts = (mount for spec in specs for mount in list_mounts(spec.TaskTemplate))
+    return {m.Source for m in mounts if m.Source and label.read(get_standby_labels(m))}

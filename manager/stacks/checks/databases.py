@@ -9,9 +9,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.orchestrator.claims.core.hazards import build_data_hazard, runs_database
+from manager.orchestrator.claims.core.hazards import runs_database
 from manager.orchestrator.core.database_passwords import list_managed_passwords
+from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.digests import compute_keyed_digest
+from manager.stacks.core.first_starts import iter_first_start_hazards
+from manager.stacks.core.remarks import Remark, build_data_hazard
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.queries.mounts import list_mounts
@@ -21,7 +24,7 @@ from skep.api.databases import get_program_image
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
 # An env file often serves the whole stack, so each database is judged by its own variables only.
@@ -79,8 +82,18 @@ def compare_databases(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Da
     )
 
 
-def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
-    """Yield a blocking hazard for other data files, and for other initial settings."""
+def check_files_and_accounts(comparison: Comparison) -> Iterator[Remark]:
+    """Block a change that gives a database other data files, or other initial settings."""
+    for old, new in comparison.iter_updates():
+        yield from _iter_database_hazards(comparison.tx, old, new)
+
+
+def check_first_starts(comparison: Comparison) -> Iterator[Remark]:
+    """Name each half-initialized database that the stack mounts."""
+    return iter_first_start_hazards(comparison.tx, comparison.stack)
+
+
+def _iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Remark]:
     if (change := compare_databases(tx, old, new)) is None:
         return
     before, after = change.before, change.after
@@ -97,41 +110,42 @@ def iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -
         yield from _iter_redis_hazards(old, new)
     adopted = [name for name in list_managed_passwords(new) if after.get(name)]
     if adopted and not list_managed_passwords(old):
-        yield Hazard(
-            Kind=HazardKind.CREDENTIAL.value,
-            Object=f"service {new.Name}",
-            Message=f"its tasks now set {', '.join(adopted)} in the server, which undoes any "
+        yield Remark.hazard(
+            HazardKind.CREDENTIAL,
+            f"service {new.Name}",
+            f"its tasks now set {', '.join(adopted)} in the server, which undoes any "
             "manual change of that password",
-            Remedy="make sure that the value is the password which its clients use",
+            "make sure that the value is the password which its clients use",
         ).as_blocking("declared", *adopted)
     if (names := change.settings) and {*names} <= {*adopted}:
-        yield Hazard(
-            Kind=HazardKind.CREDENTIAL.value,
-            Object=f"service {new.Name}",
-            Message=f"{', '.join(names)} changes in the deploy that declares the database, so a "
+        yield Remark.hazard(
+            HazardKind.CREDENTIAL,
+            f"service {new.Name}",
+            f"{', '.join(names)} changes in the deploy that declares the database, so a "
             "rollback would not set the former password again",
-            Remedy="declare the database first, and change the password in a second deploy",
+            "declare the database first, and change the password in a second deploy",
         ).as_blocking(*names, _digest_values(tx, new, names))
     elif names:
-        yield Hazard(
-            Kind=HazardKind.CREDENTIAL.value,
-            Object=f"service {new.Name}",
-            Message=f"{', '.join(names)} changes, but a database reads such a variable only at its "
+        yield Remark.hazard(
+            HazardKind.CREDENTIAL,
+            f"service {new.Name}",
+            f"{', '.join(names)} changes, but a database reads such a variable only at its "
             "first start: clients that use the new value cannot connect",
-            Remedy="change it in the database first, as with PostgreSQL's ALTER ROLE or ALTER "
+            "change it in the database first, as with PostgreSQL's ALTER ROLE or ALTER "
             "DATABASE, or leave the variable as it is",
         ).as_blocking(*names, _digest_values(tx, new, names))
 
 
-def iter_storage_hazards(old: ServiceSpec | None, new: ServiceSpec) -> Iterator[Hazard]:
+def check_storage(comparison: Comparison) -> Iterator[Remark]:
     """Yield a hazard for a declared database that begins to keep its files on no volume."""
-    path = _find_unmounted_path(new)
-    if path and (old is None or _find_unmounted_path(old) != path):
-        yield build_data_hazard(
-            new.Name,
-            f"its database is at {path}, on no volume, so each restart or backup erases it",
-            "mount a volume there, unless its image declares one",
-        )
+    for name, new in comparison.after.items():
+        old, path = comparison.before.get(name), _find_unmounted_path(new)
+        if path and (old is None or _find_unmounted_path(old) != path):
+            yield build_data_hazard(
+                name,
+                f"its database is at {path}, on no volume, so each restart or backup erases it",
+                "mount a volume there, unless its image declares one",
+            )
 
 
 def _find_unmounted_path(spec: ServiceSpec) -> str:
@@ -139,7 +153,7 @@ def _find_unmounted_path(spec: ServiceSpec) -> str:
     return database.path if database and database.is_outside_volumes else ""
 
 
-def _iter_redis_hazards(old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
+def _iter_redis_hazards(old: ServiceSpec, new: ServiceSpec) -> Iterator[Remark]:
     """Redis starts empty without the one file that it loads, and later overwrites the others."""
     before, after = (dict(_OPTION.findall(_join_command(spec))) for spec in (old, new))
     written = [_get_loaded_file(before)]

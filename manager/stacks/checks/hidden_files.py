@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from manager.orchestrator.claims.core.consumers import build_consumer
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.checks.comparison import Comparison
+from manager.stacks.core.remarks import Remark
 from manager.state.queries.mounts import list_mounts
 from manager.trust.core.checks import get_image
 from skep.api.anonymous_volumes import SCRATCH_DIRECTORIES
@@ -15,8 +16,7 @@ from skep.api.databases import is_database
 from skep.api.labels.table.services import BUILT_FILES, VOLUME_FROM_IMAGE
 from skep.api.mount_targets import clean_target
 from skep.api.types.containers import Mount
-from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.plan_notes import PlanNote
+from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import VolumeFiles, parse_built_files
 
@@ -24,43 +24,37 @@ from skep.api.types.stack_builds import VolumeFiles, parse_built_files
 _DATA_FOLDER: Final = re.compile(r"/(?:uploads?|media(?:files)?|logs?)$")
 
 
-def report_hidden_files(changeset: Changeset, specs: Iterable[ServiceSpec]) -> None:
-    """Add a note for each such volume, and a hazard if its files change. Call it before writes."""
-    for spec in specs:
-        stored, subject = changeset.tx.services.find(name=spec.Name), f"service {spec.Name}"
-        for files in _iter_hidden_files(changeset, spec):
+def check_hidden_files(comparison: Comparison) -> Iterator[Remark]:
+    """Yield a note for each such volume, and a hazard if its files change."""
+    for spec in filter(None, map(comparison.after.get, comparison.declared_names)):
+        old, subject = comparison.before.get(spec.Name), f"service {spec.Name}"
+        for files in _iter_hidden_files(comparison, spec):
             remedy = (
                 "for code, remove the volume, or mount a named volume with the label "
-                f"`{VOLUME_FROM_IMAGE}: {spec.Name.removeprefix(f'{changeset.stack}_')}`; "
+                f"`{VOLUME_FROM_IMAGE}: {spec.Name.removeprefix(f'{comparison.stack}_')}`; "
                 "for data, keep the files out of the image"
             )
             text = f"the volume at {files.Path} gets the image's files once, and hides later builds"
-            changeset.plan_notes.append(
-                PlanNote(Kind="volume", Object=subject, Message=text, Remedy=remedy)
-            )
-            if stored and (change := _describe_change(stored.spec, spec, files)):
-                changeset.hazards.append(
-                    Hazard(
-                        Kind=HazardKind.FILE.value, Object=subject, Message=change, Remedy=remedy
-                    )
-                )
+            yield Remark.note("volume", subject, text, remedy)
+            if old and (change := _describe_change(old, spec, files)):
+                yield Remark.hazard(HazardKind.FILE, subject, change, remedy)
 
 
-def _iter_hidden_files(changeset: Changeset, spec: ServiceSpec) -> Iterator[VolumeFiles]:
+def _iter_hidden_files(comparison: Comparison, spec: ServiceSpec) -> Iterator[VolumeFiles]:
     image = get_image(spec)
     for files in parse_built_files(BUILT_FILES.read(spec.Labels)):
         is_data = is_database(image, files.Path, spec.Labels) or _DATA_FOLDER.search(files.Path)
-        if not is_data and _is_filled_once(changeset, spec, files):
+        if not is_data and _is_filled_once(comparison, spec, files):
             yield files
 
 
-def _is_filled_once(changeset: Changeset, spec: ServiceSpec, files: VolumeFiles) -> bool:
+def _is_filled_once(comparison: Comparison, spec: ServiceSpec, files: VolumeFiles) -> bool:
     """Return whether the image fills a volume at this path that outlives the task."""
     mount = _find_mount(spec, files.Path)
     if mount is not None and mount.Source:
         return mount.Type == "volume" and not (mount.VolumeOptions and mount.VolumeOptions.NoCopy)
-    consumer = build_consumer(spec, changeset.stack, has_auto_claims=True)
-    if not (consumer and changeset.rules.pins_volumes) or spec.Mode.ReplicatedJob:
+    consumer = build_consumer(spec, comparison.stack, has_auto_claims=True)
+    if not (consumer and comparison.rules.pins_volumes) or spec.Mode.ReplicatedJob:
         return False
     if mount is None:
         return files.IsDeclared and files.Path not in SCRATCH_DIRECTORIES

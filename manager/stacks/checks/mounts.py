@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from manager.orchestrator.claims.core.consumers import build_consumer, list_group_claims
-from manager.orchestrator.claims.core.hazards import (
-    build_data_hazard,
-    is_group_reduced,
-    suggest_keeping_data,
-)
+from manager.orchestrator.claims.core.hazards import is_group_reduced, suggest_keeping_data
 from manager.orchestrator.claims.core.mounts import to_data_mount
+from manager.stacks.checks.comparison import Comparison
+from manager.stacks.core.remarks import Remark, build_data_hazard
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.queries.mounts import SourceExpander, get_subpath, list_mounts
@@ -22,7 +20,6 @@ from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target, is_system_path
 from skep.api.types.claims import VolumeUse, describe_data
 from skep.api.types.containers import Mount
-from skep.api.types.hazards import Hazard
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 
@@ -33,7 +30,20 @@ def list_spec_claims(tx: Transaction, spec: ServiceSpec) -> list[Claim]:
     return list_group_claims(tx, [consumer]) if consumer else []
 
 
-def iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Hazard]:
+def check_mounts(comparison: Comparison) -> Iterator[Remark]:
+    """Block a change after which a service cannot use its data as before."""
+    for old, new in comparison.iter_updates():
+        yield from _iter_mount_hazards(comparison.tx, old, new)
+
+
+def check_removals(comparison: Comparison) -> Iterator[Remark]:
+    """Block the removal of a service that leaves data behind."""
+    kept = {*comparison.after, *comparison.successors}
+    removed = [spec for name, spec in comparison.before.items() if name not in kept]
+    return iter_removal_hazards(comparison.tx, removed, comparison.after.values())
+
+
+def _iter_mount_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Remark]:
     """Yield a blocking hazard for each mount whose data the new spec cannot use as before.
 
     Data has no bound claim on shared storage, in a global service, or if its node went down before
@@ -84,7 +94,7 @@ def _is_same_source(old: ServiceSpec, mount: Mount, new: ServiceSpec, successor:
 
 def iter_removal_hazards(
     tx: Transaction, removed: Iterable[ServiceSpec], kept: Iterable[ServiceSpec]
-) -> Iterator[Hazard]:
+) -> Iterator[Remark]:
     """Yield a blocking hazard for each volume without a claim that loses its last service."""
     mounted = {mount.Source for spec in kept for mount in list_mounts(spec.TaskTemplate)}
     for old in removed:

@@ -5,8 +5,7 @@ Each note asks the function that makes the decision, so that the two cannot disa
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from functools import partial
+from collections.abc import Iterator
 
 from manager.orchestrator.claims.core.consumers import build_consumer, needs_claim
 from manager.orchestrator.claims.core.mounts import DataKind, list_data_mounts
@@ -17,29 +16,37 @@ from manager.orchestrator.core.overlap import (
     holds_database,
     is_exclusive,
 )
-from manager.stacks.core.database_notes import iter_recipe_notes
+from manager.services.core.backup_mounts import list_labelled_mounts
+from manager.services.core.backup_settings import merge_labels
+from manager.services.core.databases import explain_recipe_stop
+from manager.stacks.checks.comparison import Comparison
+from manager.stacks.core.remarks import Remark
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import list_services
 from skep.api.databases import find_declared_server
 from skep.api.labels.stop_delay import get_stop_delay_ns
+from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_QUERY, BACKUP_STOP
 from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import INGRESS_POLICY, PUBLISH_ADDRESS
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
-from skep.api.labels.table.services import STOP_DELAY
+from skep.api.labels.table.services import MOVE_FLUSH, STOP_DELAY
+from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.plan_notes import PlanNote
 from skep.api.types.services import ServiceSpec
 
 
-def iter_plan_notes(tx: Transaction, stack: str, pruned_ids: Collection[str]) -> Iterator[PlanNote]:
-    """Yield the notes of a stack whose volumes get homes. Call this after its writes."""
+def iter_notes(comparison: Comparison) -> Iterator[Remark]:
+    """Yield the notes of a stack whose volumes get homes."""
+    if not comparison.rules.pins_volumes:
+        return
+    tx, stack = comparison.tx, comparison.stack
     has_several_nodes = len(tx.unfiltered.nodes) > 1
     for service in list_services(tx, stack):
-        if service.id in pruned_ids:
+        if service.id in comparison.pruned_ids:
             continue
-        yield from iter_recipe_notes(tx, stack, service.spec)
+        yield from _iter_recipe_notes(tx, stack, service.spec)
         yield from _iter_data_notes(tx, stack, service, has_several_nodes=has_several_nodes)
         if service.job is None:
             yield from _iter_update_notes(tx, service)
@@ -48,7 +55,7 @@ def iter_plan_notes(tx: Transaction, stack: str, pruned_ids: Collection[str]) ->
 
 def _iter_data_notes(
     tx: Transaction, stack: str, service: Service, *, has_several_nodes: bool
-) -> Iterator[PlanNote]:
+) -> Iterator[Remark]:
     spec = service.spec
     consumer = build_consumer(spec, stack, has_auto_claims=True)
     for mount in list_data_mounts(spec, 1):
@@ -56,38 +63,39 @@ def _iter_data_notes(
             continue
         is_folder = mount.kind is DataKind.BIND
         if holds_database(spec, mount) and not mount.is_shared and not DATABASE.is_set(spec.Labels):
-            yield PlanNote(
-                Kind="database",
-                Object=f"service {spec.Name}",
-                Message="treated as a database, which has one writer and stops for each update",
-                Remedy="set `x-skep: {database: KIND}` to confirm, or `database: none` if it is "
+            yield Remark.note(
+                "database",
+                f"service {spec.Name}",
+                "treated as a database, which has one writer and stops for each update",
+                "set `x-skep: {database: KIND}` to confirm, or `database: none` if it is "
                 "not a database",
             )
         if is_folder:
-            yield PlanNote(
-                Kind="folder",
-                Object=f"folder {mount.source}",
-                Message="kept on one node, where no backup covers it",
-                Remedy="a named volume can be backed up and moved",
+            yield Remark.note(
+                "folder",
+                f"folder {mount.source}",
+                "kept on one node, where no backup covers it",
+                "a named volume can be backed up and moved",
             )
         elif has_several_nodes:
-            yield PlanNote(
-                Kind="home",
-                Object=f"service {spec.Name}",
-                Message="tasks stay on the node that has their volumes",
-                Remedy="to let them move, set `x-skep: {volume: cache}` on volumes whose files "
+            yield Remark.note(
+                "home",
+                f"service {spec.Name}",
+                "tasks stay on the node that has their volumes",
+                "to let them move, set `x-skep: {volume: cache}` on volumes whose files "
                 "you can lose",
             )
 
 
-def _iter_update_notes(tx: Transaction, service: Service) -> Iterator[PlanNote]:
+def _iter_update_notes(tx: Transaction, service: Service) -> Iterator[Remark]:
     spec = service.spec
-    note = partial(PlanNote, Object=f"service {spec.Name}")
+    subject = f"service {spec.Name}"
     if not STOP_DELAY.is_set(spec.Labels) and get_stop_delay_ns(spec):
-        yield note(
-            Kind="update",
-            Message="old tasks keep running until Traefik has had time to stop routing to them",
-            Remedy=f"the label `{STOP_DELAY}` sets that time",
+        yield Remark.note(
+            "update",
+            subject,
+            "old tasks keep running until Traefik has had time to stop routing to them",
+            f"the label `{STOP_DELAY}` sets that time",
         )
     written = [m for m in list_data_mounts(spec, 1) if m.is_written and not m.is_shared]
     if has_several_replicas(spec) or explain_no_overlap(tx, service):
@@ -96,41 +104,44 @@ def _iter_update_notes(tx: Transaction, service: Service) -> Iterator[PlanNote]:
         return
     stop_first = "`deploy: {update_config: {order: stop-first}}`"
     if written and find_shared_sources(tx, service):
-        yield note(
-            Kind="worker",
-            Message="shares its data with a worker, so old and new tasks may write to it at once",
-            Remedy=f"set `x-skep: {{volume: shared}}` on the volume to confirm, or {stop_first} "
+        yield Remark.note(
+            "worker",
+            subject,
+            "shares its data with a worker, so old and new tasks may write to it at once",
+            f"set `x-skep: {{volume: shared}}` on the volume to confirm, or {stop_first} "
             "to prevent it",
         )
     elif not (spec.UpdateConfig and spec.UpdateConfig.Order) and not ROLLOUT_STRATEGY.is_set(
         spec.Labels
     ):
-        yield note(
-            Kind="update",
-            Message="treated as a server whose new task may start beside the old one",
-            Remedy=f"set {stop_first} to prevent that, or `start-first` to confirm",
+        yield Remark.note(
+            "update",
+            subject,
+            "treated as a server whose new task may start beside the old one",
+            f"set {stop_first} to prevent that, or `start-first` to confirm",
         )
 
 
-def _iter_port_notes(spec: ServiceSpec, *, has_several_nodes: bool) -> Iterator[PlanNote]:
-    note = partial(PlanNote, Object=f"service {spec.Name}")
+def _iter_port_notes(spec: ServiceSpec, *, has_several_nodes: bool) -> Iterator[Remark]:
+    subject = f"service {spec.Name}"
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
     container = spec.TaskTemplate.ContainerSpec
     has_check = container and container.Healthcheck and container.Healthcheck.Test
     has_recipe = find_declared_server(spec.Labels)
     if (ports or HTTP_TARGET_PORT.is_set(spec.Labels)) and not (has_check or has_recipe):
-        yield note(
-            Kind="health",
-            Message="no `healthcheck`, so unless the image has one, a deploy checks only the ports",
-            Remedy="`skep init` proposes a check",
+        yield Remark.note(
+            "health",
+            subject,
+            "no `healthcheck`, so unless the image has one, a deploy checks only the ports",
+            "`skep init` proposes a check",
         )
     is_guessed = has_several_nodes and not INGRESS_POLICY.is_set(spec.Labels)
     if is_guessed and any(_hides_clients(spec, port) for port in ports):
-        yield note(
-            Kind="address",
-            Message="tasks do not see the real address of a client that connects through another "
-            "node",
-            Remedy="set `x-skep: {ingress.policy: local}` to serve only on the tasks' nodes, or "
+        yield Remark.note(
+            "address",
+            subject,
+            "tasks do not see the real address of a client that connects through another node",
+            "set `x-skep: {ingress.policy: local}` to serve only on the tasks' nodes, or "
             "`cluster` to confirm",
         )
 
@@ -143,3 +154,38 @@ def _hides_clients(spec: ServiceSpec, port: PortConfig) -> bool:
         and port.TargetPort not in HTTP_TARGET_PORT.read(spec.Labels)  # the gateway sends a header
         and loopback not in spec.Labels.get(PUBLISH_ADDRESS.name, "")
     )
+
+
+def _iter_recipe_notes(tx: Transaction, stack: str, spec: ServiceSpec) -> Iterator[Remark]:
+    """Yield a note with the parts of a recipe that the service does not override."""
+    if database := find_database(spec.TaskTemplate, spec.Labels):
+        parts = ", ".join(dict.fromkeys(_iter_recipe_parts(tx, stack, spec, database)))
+        yield Remark.note(
+            "database",
+            f"service {spec.Name}",
+            f"the recipe for {database.recipe.title} provides {parts}",
+            "your own `healthcheck`, `backup` and `move.flush` take precedence",
+        )
+
+
+def _iter_recipe_parts(
+    tx: Transaction, stack: str, spec: ServiceSpec, database: DeclaredDatabase
+) -> Iterator[str]:
+    yield "one writer"
+    container = spec.TaskTemplate.ContainerSpec
+    if database.recipe.health and not (
+        container and container.Healthcheck and container.Healthcheck.Test
+    ):
+        yield "a health check"
+    texts = {
+        BACKUP_DUMP.name: "backups as dumps",
+        BACKUP_STOP.name: f"a stop for each backup (since {explain_recipe_stop(database)})",
+        BACKUP_QUERY.name: "a query for trial restores",
+    }
+    for mount in list_labelled_mounts(tx, spec, stack):
+        applied = dict(merge_labels([mount]).items() & mount.recipe_labels.items())
+        yield from (text for key, text in texts.items() if key in applied)
+    if database.build_flush() and not MOVE_FLUSH.is_set(spec.Labels):
+        yield "a flush before moves"
+    if database.sets_passwords:
+        yield "password changes in the server"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.node_choice import (
@@ -17,22 +17,22 @@ from manager.orchestrator.claims.core.same_node import (
     list_member_claims,
     list_members,
 )
-from manager.stacks.write.changeset import Changeset
-from manager.state.objects.stack import StackSnapshot
+from manager.stacks.checks.comparison import Comparison
+from manager.stacks.core.remarks import Remark
 
 
-def check_same_node(changeset: Changeset, baseline: StackSnapshot) -> None:
-    """Check a deploy that gives a service the label. Call it after the writes.
+def check_same_node(comparison: Comparison) -> Iterator[Remark]:
+    """Check a deploy that gives a service the label.
 
     Other deploys pass, so that a stack which a recovery has split can still get a fix.
     """
-    pruned_names = changeset.list_pruned_services()
-    members = [m for m in list_members(changeset.tx, changeset.stack) if m.name not in pruned_names]
-    old_names = {name for name, saved in baseline.services.items() if is_member(saved.spec)}
-    if changeset.errors or all(member.name in old_names for member in members):
+    tx, stack = comparison.tx, comparison.stack
+    members = [m for m in list_members(tx, stack) if m.name not in comparison.pruned_names]
+    old_names = {name for name, spec in comparison.before.items() if is_member(spec)}
+    if all(member.name in old_names for member in members):
         return
-    if reason := _explain_refusal(changeset.tx, members):
-        changeset.errors.append(f"stack {changeset.stack}: {reason}")
+    if reason := _explain_refusal(tx, members):
+        yield Remark.error(f"stack {stack}", reason)
 
 
 def _explain_refusal(state: State, members: Sequence[VolumeConsumer]) -> str:

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.admission import explain_database_replicas
 from manager.orchestrator.claims.core.consumers import list_slots
-from manager.orchestrator.claims.core.hazards import build_data_hazard
 from manager.orchestrator.claims.core.placement import find_pin
 from manager.orchestrator.claims.core.writers import (
     build_slot,
@@ -23,7 +22,8 @@ from manager.orchestrator.claims.core.writers import (
     with_private_data,
 )
 from manager.orchestrator.core.slots import list_eligible_node_ids
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.checks.comparison import Comparison
+from manager.stacks.core.remarks import Remark, build_data_hazard
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
@@ -35,25 +35,25 @@ from skep.api.writer_index import WriterIndex
 from skep.api.writers import WriteConflict, Writer
 
 
-def check_writers(changeset: Changeset) -> None:
-    """Add an error for each changed service that a node would refuse. Call it after the writes.
+def check_writers(comparison: Comparison) -> Iterator[Remark]:
+    """Yield an error for each changed service that a node would refuse.
 
     A conflict is only a hazard if the deploy leaves the service alone, or if the stack's defaults
     or the compatibility level permit it.
     """
-    services = [*filter(_may_write, list_services(changeset.tx, changeset.stack))]
+    services = [*filter(_may_write, list_services(comparison.tx, comparison.stack))]
     if not services:
         return
-    writers = _PlannedWriters(changeset, services)
-    changed_ids = {*changeset.created_ids, *(watched.id for watched in changeset.watched)}
-    for service in (s for s in services if s.id not in changeset.pruned_ids):
-        slot = build_slot(service, 1, changeset.defaults)
-        refusal = slot and explain_database_replicas(changeset.tx, service, slot)
+    writers = _PlannedWriters(comparison, services)
+    changed_ids = {*comparison.created_ids, *(watched.id for watched in comparison.watched)}
+    for service in (s for s in services if s.id not in comparison.pruned_ids):
+        slot = build_slot(service, 1, comparison.rules.defaults)
+        refusal = slot and explain_database_replicas(comparison.tx, service, slot)
         refusal = refusal or writers.explain_conflict(service, is_enforced=True)
         if refusal and service.id in changed_ids:
-            changeset.errors.append(f"service {service.spec.Name}: {': '.join(refusal)}")
+            yield Remark.error(f"service {service.spec.Name}", ": ".join(refusal))
         elif hazard := refusal or writers.explain_conflict(service, is_enforced=False):
-            changeset.hazards.append(build_data_hazard(service.spec.Name, *hazard))
+            yield (build_data_hazard(service.spec.Name, *hazard))
 
 
 def _may_write(service: Service) -> bool:
@@ -64,9 +64,9 @@ def _may_write(service: Service) -> bool:
 class _PlannedWriters:
     """A stack's writers after a deploy, and their possible rivals; one per slot with own data."""
 
-    def __init__(self, changeset: Changeset, services: list[Service]) -> None:
-        self._changeset = changeset
-        self._state = changeset.tx.unfiltered
+    def __init__(self, comparison: Comparison, services: list[Service]) -> None:
+        self._comparison = comparison
+        self._state = comparison.tx.unfiltered
         self._slots: dict[str, tuple[Service, int]] = {}
         self._by_service = {service.id: [*self._iter_writers(service)] for service in services}
         roots = list_roots(w for writers in self._by_service.values() for w in writers)
@@ -89,7 +89,7 @@ class _PlannedWriters:
             )
             for conflict in filter(self._may_meet, conflicts):
                 data = describe_data(conflict.access.source)
-                rival = hide_rival(self._changeset.tx, conflict).rival
+                rival = hide_rival(self._comparison.tx, conflict).rival
                 return f"it would write to {data} beside {rival.name}", conflict.suggest_remedy()
         return None
 
@@ -127,9 +127,9 @@ class _PlannedWriters:
         return {home_id} if home_id else {*list_eligible_node_ids(self._state, service)}
 
     def _get_defaults(self, service: Service) -> StackDefaults:
-        stack, changeset = get_owner(service), self._changeset
+        stack, comparison = get_owner(service), self._comparison
         return (
-            changeset.defaults
-            if stack == changeset.stack
+            comparison.rules.defaults
+            if stack == comparison.stack
             else get_data_defaults(self._state, stack)
         )

@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
 from typing import Final
 
 import msgspec
 
-from manager.orchestrator.core.dependencies import find_service, meets_condition, parse_dependencies
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.state.core.names import check_stack_name, quoted
 from manager.state.core.service_spec import REPLICA_LIMIT
-from manager.state.core.transaction import Transaction
-from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
-from skep.api.labels.table.services import DEPENDS_ON, Condition
 from skep.api.types.stacks import MAX_PROJECT_BYTES, StackProject, StackSpec
 from skep.process.times import DAY_NS, SECOND_NS
 
@@ -56,24 +50,6 @@ def check_deadline(deadline_ns: int) -> None:
     """Reject a deadline that is out of range. Errors: InvalidArgument."""
     if not SECOND_NS <= deadline_ns <= _MAX_DEADLINE_NS:
         raise InvalidArgument("the deadline must be between one second and seven days")
-
-
-def iter_unsatisfiable_dependencies(tx: Transaction, service: Service) -> Iterator[str]:
-    """Yield an error message for each dependency of a service that can never be satisfied."""
-    for dependency in parse_dependencies(service.spec) if count_wanted_tasks(tx, service) else ():
-        target = find_service(tx, service.spec, dependency.name)
-        if target is None:
-            problem = "there is no such service"
-        elif meets_condition(tx, target, dependency.condition):
-            continue
-        elif dependency.condition is Condition.COMPLETE and target.job is None:
-            problem = "it is not a job"
-        elif target.spec.Mode.Replicated is not None and not get_replicas(target.spec):
-            problem = "it has no replicas"
-        else:
-            continue
-        name, condition = dependency.name, dependency.condition
-        yield f"label {DEPENDS_ON}: {name} can never be {condition}: {problem}"
 
 
 def _check_names(kind: str, names: list[str]) -> None:

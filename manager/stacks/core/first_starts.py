@@ -10,13 +10,14 @@ from msgspec.structs import replace
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.first_starts import describe_interruption, iter_unfinished
 from manager.orchestrator.claims.core.mounts import list_data_mounts
+from manager.stacks.core.remarks import Remark
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import FirstStart
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import list_services
 from skep.api.labels.guards import list_ports
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.hazards import HazardKind
 from skep.process.times import MINUTE_NS
 
 _GRACE_NS: Final = 2 * MINUTE_NS
@@ -55,14 +56,9 @@ def list_interruptions(state: State, revision: StackRevision) -> list[str]:
     ]
 
 
-def iter_first_start_hazards(state: State, stack: str) -> Iterator[Hazard]:
+def iter_first_start_hazards(state: State, stack: str) -> Iterator[Remark]:
     """Yield a hazard for each half-initialized database that a stack mounts."""
     return (_build_hazard(start, stack) for start in _iter_mounted_interruptions(state, stack))
-
-
-def list_interrupted_task_ids(state: State) -> set[str]:
-    """Return the ids of the tasks whose first start was interrupted."""
-    return {start.task_id for _, start, task in iter_unfinished(state) if task is None}
 
 
 def list_hazard_task_ids(state: State, stack: str) -> set[str]:
@@ -91,14 +87,14 @@ def forget_interruptions(tx: Transaction, task_ids: Collection[str]) -> None:
             tx.claims.update(replace(claim, first_start=None))
 
 
-def _build_hazard(start: FirstStart, stack: str) -> Hazard:
+def _build_hazard(start: FirstStart, stack: str) -> Remark:
     is_folder = start.source.startswith("/")
     reset = "empty the folder" if is_folder else f"run `skep volume rm {start.source}`"
-    hazard = Hazard(
-        Kind=HazardKind.DATA,
-        Object=f"service {start.service_name}",
-        Message=describe_interruption(start),
-        Remedy=f"if it holds no data that you need, {reset} while no service mounts it",
+    hazard = Remark.hazard(
+        HazardKind.DATA,
+        f"service {start.service_name}",
+        describe_interruption(start),
+        f"if it holds no data that you need, {reset} while no service mounts it",
     )
     # Most crashes come before the first write, as with a missing password.
     return hazard if start.has_crashed else hazard.as_blocking(start.task_id, stack=stack)

@@ -126,17 +126,17 @@ def list_predecessors(deployed: Sequence[StackRevision], rules: StackRules) -> l
     return [revision for revision in deployed if revision.number < number]
 
 
-def iter_removals(tx: Transaction, revision: StackRevision) -> Iterator[StackChange]:
-    """Yield a removal for each object that a deploy created and its rollback will delete."""
+def iter_removals(tx: Transaction, revision: StackRevision) -> Iterator[tuple[str, StackChange]]:
+    """Yield the id and the removal of each object that a deploy created."""
     for id_ in revision.created_ids:
         if (service := tx.services.get(id_)) and not service.is_removed:
-            yield StackChange(Kind="service", Name=service.spec.Name, Action="remove")
+            yield id_, StackChange(Kind="service", Name=service.spec.Name, Action="remove")
         elif network := tx.networks.get(id_):
-            yield StackChange(Kind="network", Name=network.spec.Name, Action="remove")
+            yield id_, StackChange(Kind="network", Name=network.spec.Name, Action="remove")
         elif (secret := tx.secrets.get(id_)) and _is_only_version(tx.secrets, secret):
-            yield StackChange(Kind="secret", Name=secret.spec.Name, Action="remove")
+            yield id_, StackChange(Kind="secret", Name=secret.spec.Name, Action="remove")
         elif (config := tx.configs.get(id_)) and _is_only_version(tx.configs, config):
-            yield StackChange(Kind="config", Name=config.spec.Name, Action="remove")
+            yield id_, StackChange(Kind="config", Name=config.spec.Name, Action="remove")
 
 
 def _is_only_version(rows: Rows[T], version: T) -> bool:
@@ -210,3 +210,9 @@ def _record_image_commit(tx: Transaction, stack: str, commit: str) -> None:
     if can_store and latest and commit not in ("", *latest.image_commits):
         commits = [*latest.image_commits, commit][-_MAX_IMAGE_COMMITS:]
         tx.stack_revisions.update(replace(latest, image_commits=commits))
+
+
+def get_deployed_number(view: View | Transaction, stack: str) -> int:
+    """Return the number of a stack's last deployed revision; 0 if it has none."""
+    revisions = reversed(list_revisions(view, stack))
+    return next((r.number for r in revisions if r.state is DeployState.DEPLOYED), 0)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
@@ -16,9 +16,13 @@ from manager.state.objects.stack import SavedContent, SavedService, StackSnapsho
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import is_older_version
 from manager.state.queries.stacks import list_services
+from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
+
+Specs = Mapping[str, ServiceSpec]
+"""The specs of a stack's services, by name."""
 
 
 def list_networks(view: View | Transaction, stack: str) -> list[Network]:
@@ -79,3 +83,18 @@ def with_network_names(view: View | Transaction, spec: ServiceSpec) -> ServiceSp
 
     template = replace(spec.TaskTemplate, Networks=rename(spec.TaskTemplate.Networks))
     return replace(spec, TaskTemplate=template, Networks=rename(spec.Networks))
+
+
+def is_server(spec: ServiceSpec) -> bool:
+    """Return whether a service is meant to have running tasks, and is no job."""
+    return (
+        spec.Mode.ReplicatedJob is None
+        and spec.Mode.GlobalJob is None
+        and not is_scaled_to_zero(spec)
+    )
+
+
+def is_scaled_to_zero(spec: ServiceSpec) -> bool:
+    """Return whether a service has no replicas, and no autoscaler that would add one."""
+    replicated = spec.Mode.Replicated
+    return replicated is not None and replicated.Replicas == 0 and not is_scaled_automatically(spec)

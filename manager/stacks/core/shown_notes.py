@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.stacks.rules import read_rules
+from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.queries.stacks import find_latest, list_revisions
 from skep.api.types.plan_notes import PlanNote
@@ -19,14 +20,14 @@ _DIGEST_LENGTH: Final = 10
 _UNFAILED_STATES: Final = (DeployState.DEPLOYING, DeployState.PAUSED, DeployState.DEPLOYED)
 
 
-def list_shown_digests(tx: Transaction, stack: str) -> list[str]:
+def list_shown_digests(tx: View | Transaction, stack: str) -> list[str]:
     """Return the digests of the shown notes. A failed deploy's may explain it, so they repeat."""
     revisions = reversed(list_revisions(tx, stack))
     return next((r.shown_notes for r in revisions if r.state in _UNFAILED_STATES), [])
 
 
 def mark_new_notes(
-    tx: Transaction, stack: str, notes: Iterable[PlanNote], *, has_changes: bool
+    tx: View | Transaction, stack: str, notes: Iterable[PlanNote], *, has_changes: bool
 ) -> list[PlanNote]:
     """Return each note once, with IsNew. Beside older managers, each change repeats all notes."""
     shown = set(list_shown_digests(tx, stack))

@@ -13,7 +13,11 @@ from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
-from manager.state.queries.secret_versions import find_newest_versions, get_original_name
+from manager.state.queries.secret_versions import (
+    find_newest_versions,
+    get_current_since_ns,
+    get_original_name,
+)
 from skep.api.types.contents import Cause
 
 
@@ -78,3 +82,18 @@ def with_deployed_variables(
     history = CredentialHistory(tx, revision.stack, present, [s.spec for s in baseline.values()])
     services = {name: replace(s, spec=history.keep(s.spec)) for name, s in baseline.items()}
     return replace(revision, baseline=replace(revision.baseline, services=services))
+
+
+def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
+    """Map a baseline's secret and config ids to the versions made current after `since_ns`."""
+    replaced_ns = {  # used to ignore the writes of the deploy's own later steps
+        get_original_name(version): saved.replaced_ns
+        for saved in baseline.contents
+        if (version := tx.secrets.get(saved.id) or tx.configs.get(saved.id))
+    }
+    return {
+        old_id: newest.id
+        for saved in baseline.services.values()
+        for old_id, newest in find_newest_versions(tx, saved.spec.TaskTemplate).items()
+        if get_current_since_ns(newest) > max(since_ns, replaced_ns.get(newest.spec.Name, 0))
+    }

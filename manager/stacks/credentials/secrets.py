@@ -1,15 +1,15 @@
-"""Preserve rotated secrets across stack deploys and rollbacks; warn about changed credentials.
+"""Keep a secret's present value from a deploy or a rollback that would bring back an earlier one.
 
-The warnings are *hazards*: risks that the deploy plan shows, each with a remedy. A snapshot's
-`contents` are its secret and config versions.
+A snapshot's `contents` are its secret and config versions.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from msgspec.structs import replace
 
 from manager.gateway.core.offline_nodes import find_password_secret
-from manager.orchestrator.claims.core.hazards import serves_database
 from manager.orchestrator.core.database_passwords import list_managed_passwords, list_password_ids
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
@@ -24,35 +24,31 @@ from manager.secrets.core.variables import (
 )
 from manager.secrets.core.versions import find_superseded_version, list_reverted_variables
 from manager.secrets.sources import find_source
-from manager.stacks.checks.databases import is_init_variable
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.hotfix import find_in_progress, is_replaced_by_active_deploy
-from manager.stacks.credentials.baseline import with_deployed_secrets
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.core.remarks import Remark
+from manager.stacks.credentials.decision import Decision, Evidence, decide
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
+from manager.state.objects.stack import SavedContent, SavedService, StackSnapshot
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.secret_versions import (
     find_newest_versions,
-    get_current_since_ns,
     get_number,
     get_original_name,
     list_older_versions,
     list_versions,
 )
-from manager.state.queries.stacks import list_services
 from skep.api.errors import Conflict
-from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
 from skep.api.labels.table.secrets import SEALED, SealedForm
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.hazards import HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
-from skep.api.types.stacks import StackDeployRequest
 
-_DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE"
+DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 
 _PLAIN_REMEDY = "put the present value into the file, or declare the secret `external`"
 _SEALED_REMEDY = "seal the present value, or take its line from Git"
@@ -71,18 +67,14 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     stale_version = (
         find_superseded_version(tx.secrets, current, spec.Data) if is_stack_file_value else 0
     )
-    if is_stack_file_value and not stale_version and changeset.restores_secrets is not True:
-        _reject_stale_variables(changeset, current, spec)
-    if (
-        not stale_version
-        or not _should_keep_secrets(changeset, is_sealed=is_sealed)
-        or _changes_only_settings(changeset, current, spec.Data)
-        or _has_rotation_failed(changeset, current, spec.Data)
-    ):
+    if not stale_version:
+        if is_stack_file_value:
+            _reject_stale_variables(changeset, current, spec)
         return spec
-    if changeset.restores_secrets is None and is_replaced_by_active_deploy(
-        tx, changeset.stack, current, spec.Data
-    ):
+    is_protected = (
+        is_sealed or changeset.rules.keeps_secrets
+    ) and not is_replaced_by_active_deploy(tx, changeset.stack, current, spec.Data)
+    if _decide(changeset, current, spec.Data, is_protected=is_protected) is Decision.RESTORE:
         return spec
     way_back = "To return to the outdated value, add --restore-secrets"
     if has_revoked_data(tx, changeset.stack, spec.Data):
@@ -102,7 +94,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
 
 def reject_stale_return(changeset: Changeset, spec: SecretSpec) -> None:
     """Reject a pruned sealed secret that returns with an outdated value. Errors: Conflict."""
-    if not SEALED.is_set(spec.Labels) or changeset.restores_secrets:
+    if not SEALED.is_set(spec.Labels) or not _refuses_stale_file(changeset):
         return
     rows = changeset.tx.secrets
     for last in list_versions(rows, spec.Name)[-1:]:
@@ -121,45 +113,14 @@ def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnap
 
     If the rollback is meant to restore earlier secrets, return the target unchanged.
     """
-    if not _should_keep_secrets(changeset):
+    evidence = Evidence.VALID if changeset.rules.keeps_secrets else Evidence.SUSPECT
+    if decide(evidence, changeset.restores_secrets) is Decision.RESTORE:
         return snapshot
     return replace(
         snapshot,
         contents=[_keep_secret(changeset, saved) for saved in snapshot.contents],
         services={name: _keep_registry_auth(changeset, s) for name, s in snapshot.services.items()},
     )
-
-
-def keep_guard_secrets(changeset: Changeset, revision: StackRevision) -> StackRevision:
-    """Return the revision, updated so that its rollback keeps the passwords of all guards.
-
-    An earlier password file could admit a user whom the deploy has removed.
-    """
-    tx = changeset.tx
-    secret_ids = _list_guard_ids(tx)
-    changeset.kept_ids |= secret_ids
-    kept = with_deployed_secrets(tx, revision, secret_ids)
-    changeset.notes += [
-        (f"secret {tx.secrets.require(new.id).spec.Name}", "it keeps its present passwords")
-        for old, new in zip(revision.baseline.contents, kept.baseline.contents, strict=True)
-        if old.id != new.id
-    ]
-    return kept
-
-
-def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
-    """Map a baseline's secret and config ids to the versions made current after `since_ns`."""
-    replaced_ns = {  # used to ignore the writes of the deploy's own later steps
-        get_original_name(version): saved.replaced_ns
-        for saved in baseline.contents
-        if (version := tx.secrets.get(saved.id) or tx.configs.get(saved.id))
-    }
-    return {
-        old_id: newest.id
-        for saved in baseline.services.values()
-        for old_id, newest in find_newest_versions(tx, saved.spec.TaskTemplate).items()
-        if get_current_since_ns(newest) > max(since_ns, replaced_ns.get(newest.spec.Name, 0))
-    }
 
 
 def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> None:
@@ -187,15 +148,15 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             message = (
                 f"its rotation has failed: it returns to the value of version {earlier_version}"
             )
-    elif not _list_consumers(tx, current) and current.id in _list_guard_ids(tx):
+    elif not _list_consumers(tx, current) and current.id in list_guard_ids(tx):
         return  # only the gateway reads it
     elif _is_database_password(tx, current):
-        return  # core/hazards/passwords.py judges it
+        return  # checks/passwords.py judges it
     else:
         stateful_services = [
             service.spec.Name
             for service in _list_consumers(tx, current)
-            if _has_persistent_data(service.spec) and changeset.owns(service.spec.Labels)
+            if has_persistent_data(service.spec) and changeset.owns(service.spec.Labels)
         ]
         consumer = (
             f"the data of {', '.join(stateful_services)}" if stateful_services else "a server"
@@ -204,67 +165,18 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
         names = list_changed_variables(current.spec.Data, new.spec.Data) if is_env_file else []
         variables_note = f" (variables: {join_variable_names(names)})" if names else ""
         message = f"its value changes{variables_note}, and {consumer} may still have the old one"
-        remedy = f"if it is a password, {_DATABASE_HINT}"
-        if changeset.restores_secrets is not False and current.id not in _list_guard_ids(tx):
+        remedy = f"if it is a password, {DATABASE_HINT}"
+        if changeset.restores_secrets is not False and current.id not in list_guard_ids(tx):
             remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
     _add_hazard(changeset, f"secret {name}", message, remedy)
-
-
-def add_variable_hazards(changeset: Changeset) -> None:
-    """Add a hazard for each changed password variable of a service with persistent data.
-
-    core/hazards/databases.py judges the variables of a known database, which its clients share.
-    """
-    has_database = any(
-        serves_database(s.spec) for s in list_services(changeset.tx, changeset.stack)
-    )
-    for change in changeset.changes:
-        names = [
-            name
-            for field in change.Fields
-            if field.New
-            and is_password_name(name := get_variable_name(field))
-            and not (has_database and is_init_variable(name))
-        ]
-        service = changeset.tx.services.find(name=change.Name) if names else None
-        if service is not None and _has_persistent_data(service.spec):
-            _add_hazard(
-                changeset,
-                f"service {change.Name}",
-                f"{', '.join(names)} changes, but if the program reads it only at its first "
-                "start, its data keeps the old password",
-                f"{_DATABASE_HINT}, or leave the variable as it is",
-            )
-
-
-def add_registry_auth_hazards(changeset: Changeset, request: StackDeployRequest) -> None:
-    """Add a hazard for each service that lacks valid credentials for its image's registry."""
-    for name in request.DeniedServices:
-        service = changeset.tx.services.find(name=name)
-        if service is None or not changeset.owns(service.spec.Labels):
-            continue
-        registry = get_registry(service.spec.TaskTemplate)
-        is_changed = any(change.Name == name for change in changeset.changes)
-        previous = ((is_changed and service.previous_spec) or service.spec).TaskTemplate
-        if request.RegistryAuth.get(name):
-            problem = f"{registry} refuses the login for its image"
-        elif service.registry_auth and get_registry(previous) == registry:
-            continue  # the credentials of an earlier deploy are reused
-        else:
-            problem = f"{registry} does not give out its image without a login"
-        hazard = Hazard(
-            Kind=HazardKind.REGISTRY,
-            Object=f"service {name}",
-            Message=f"{problem}, so tasks can start only while a node still has the image",
-            Remedy=f"run `docker login {registry}`, and deploy with --with-registry-auth",
-        )
-        changeset.hazards.append(hazard)
 
 
 def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretSpec) -> None:
     """Reject an env file that has both new edits and credentials from before a rotation."""
     tx, data, form = changeset.tx, spec.Data, SEALED.find(spec.Labels)
-    if data == current.spec.Data or not (form is SealedForm.VARIABLES or _is_env_file(tx, current)):
+    if data == current.spec.Data or not _refuses_stale_file(changeset):
+        return
+    if not (form is SealedForm.VARIABLES or _is_env_file(tx, current)):
         return
     older = list_older_versions(tx.secrets, current.spec.Name)
     names = list_reverted_variables(tx.secrets, current, data)
@@ -278,11 +190,12 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretS
     if names and not form and not changeset.rules.refuses_stale_variables:
         certain = list_reverted_credentials(older, current, data)
         if guessed := [name for name in names if name not in certain]:
-            changeset.warnings.append(
+            warning = (
                 f"secret {spec.Name} returns to values that were replaced "
                 f"({join_variable_names(guessed)}): if they are credentials, put the present "
                 "values into the file"
             )
+            changeset.remarks.append(Remark.warning("", warning))
         names = [name for name in names if name in certain]
     if names:
         remedy = _SEALED_REMEDY if form else "put the present values into the file"
@@ -316,10 +229,17 @@ def _is_env_file(tx: Transaction, current: Secret) -> bool:
     )
 
 
-def _should_keep_secrets(changeset: Changeset, *, is_sealed: bool = False) -> bool:
-    if changeset.restores_secrets is None:
-        return is_sealed or changeset.rules.keeps_secrets
-    return not changeset.restores_secrets
+def _decide(changeset: Changeset, current: Secret, data: bytes, *, is_protected: bool) -> Decision:
+    """Decide between a secret and its earlier data. `is_protected`: a rotation counts as valid."""
+    is_valid = is_protected and not (
+        _changes_only_settings(changeset, current, data)
+        or _has_rotation_failed(changeset, current, data)
+    )
+    return decide(Evidence.VALID if is_valid else Evidence.SUSPECT, changeset.restores_secrets)
+
+
+def _refuses_stale_file(changeset: Changeset) -> bool:
+    return decide(Evidence.VALID, changeset.restores_secrets, can_keep=False) is Decision.REFUSE
 
 
 def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
@@ -341,8 +261,7 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
         or current.id == version.id
         or keeps_value(current, version.spec)
         or not changeset.owns(current.spec.Labels)
-        or _changes_only_settings(changeset, current, version.spec.Data)
-        or _has_rotation_failed(changeset, current, version.spec.Data)
+        or _decide(changeset, current, version.spec.Data, is_protected=True) is Decision.RESTORE
     ):
         return saved
     if current.spec.Data != version.spec.Data:
@@ -388,9 +307,9 @@ def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> 
     )
 
 
-def _list_guard_ids(tx: Transaction) -> set[str]:
-    """Return the ids of the secrets whose passwords guard a service."""
-    guarded = tx.services.by(label=HTTP_BASIC_AUTH.name)
+def list_guard_ids(tx: Transaction, without_ids: Collection[str] = ()) -> set[str]:
+    """Return the ids of the secrets whose passwords guard a service, except the given services."""
+    guarded = (s for s in tx.services.by(label=HTTP_BASIC_AUTH.name) if s.id not in without_ids)
     return {secret.id for service in guarded if (secret := find_password_secret(tx, service))}
 
 
@@ -406,7 +325,8 @@ def _list_consumers(tx: Transaction, current: Secret) -> list[Service]:
     return sorted(consumers, key=lambda service: service.spec.Name)
 
 
-def _has_persistent_data(spec: ServiceSpec) -> bool:
+def has_persistent_data(spec: ServiceSpec) -> bool:
+    """Return whether a service writes to a volume or a folder."""
     container = spec.TaskTemplate.ContainerSpec
     return container is not None and any(
         not mount.ReadOnly and mount.Type != "tmpfs" and not mount.Target.endswith(".sock")
@@ -415,6 +335,4 @@ def _has_persistent_data(spec: ServiceSpec) -> bool:
 
 
 def _add_hazard(changeset: Changeset, subject: str, message: str, remedy: str) -> None:
-    changeset.hazards.append(
-        Hazard(Kind=HazardKind.CREDENTIAL, Object=subject, Message=message, Remedy=remedy)
-    )
+    changeset.remarks.append(Remark.hazard(HazardKind.CREDENTIAL, subject, message, remedy))

@@ -18,12 +18,14 @@ from manager.secrets.core.revocations import map_plain_values
 from manager.secrets.core.variables import join_variable_names
 from manager.stacks.core.hotfix import find_in_progress, list_written_services
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.remarks import Remark
 from manager.stacks.core.started_jobs import map_job_results
 from manager.stacks.credentials.baseline import with_deployed_secrets, with_deployed_variables
+from manager.stacks.credentials.decision import Decision, Evidence, decide
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployState
 
@@ -50,22 +52,15 @@ def record_choice(tx: Transaction, stack: str, restores_secrets: bool | None) ->
     return []
 
 
-def iter_abort_hazards(tx: Transaction, revision: StackRevision) -> Iterator[Hazard]:
+def iter_abort_hazards(tx: Transaction, revision: StackRevision) -> Iterator[Remark]:
     """Yield a blocking hazard if a rollback cannot know which password a database has."""
-    if (
-        revision.changed_databases
-        and read_revision_rules(tx, revision).keeps_variables
-        and revision.keeps_credentials is None
-        and list_written_services(revision)
-        and not _has_proven_password(tx, revision)
-    ):
-        yield Hazard(
-            Kind=HazardKind.CREDENTIAL.value,
-            Object=f"stack {revision.stack}",
-            Message="its services return to the former password of "
+    if read_revision_rules(tx, revision).keeps_variables and _decide(tx, revision) is Decision.ASK:
+        yield Remark.hazard(
+            HazardKind.CREDENTIAL,
+            f"stack {revision.stack}",
+            "its services return to the former password of "
             f"{', '.join(revision.changed_databases)}, which the database may no longer accept",
-            Remedy="add --keep-secrets if the database has the new password, or else "
-            "--restore-secrets",
+            "add --keep-secrets if the database has the new password, or else --restore-secrets",
         ).as_blocking("abort", revision.number)
 
 
@@ -73,11 +68,7 @@ def choose_credentials(tx: Transaction, revision: StackRevision) -> tuple[StackR
     """Return a failed revision with the credentials that its rollback writes, and notes on them."""
     if not read_revision_rules(tx, revision).keeps_variables:
         return revision, []
-    keeps, databases = revision.keeps_credentials, ", ".join(revision.changed_databases)
-    if not list_written_services(revision):  # its secrets do not exist yet
-        keeps = False
-    elif keeps is None:
-        keeps = bool(databases) and _has_proven_password(tx, revision)
+    keeps, databases = _decide(tx, revision) is Decision.KEEP, ", ".join(revision.changed_databases)
     revision = replace(revision, keeps_credentials=keeps, changed_databases=[])
     if keeps:
         note = (
@@ -97,6 +88,15 @@ def choose_credentials(tx: Transaction, revision: StackRevision) -> tuple[StackR
 def replaces_credentials(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether a service loses a plain credential, or a version of a secret."""
     return bool(_list_credentials(old) - _list_credentials(new))
+
+
+def _decide(tx: Transaction, revision: StackRevision) -> Decision:
+    if not list_written_services(revision):  # its secrets do not exist yet
+        return Decision.RESTORE
+    evidence, keeps = Evidence.SUSPECT, revision.keeps_credentials
+    if revision.changed_databases:
+        evidence = Evidence.VALID if _has_proven_password(tx, revision) else Evidence.UNKNOWN
+    return decide(evidence, None if keeps is None else not keeps)
 
 
 def _has_proven_password(tx: Transaction, revision: StackRevision) -> bool:

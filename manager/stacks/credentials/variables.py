@@ -15,33 +15,36 @@ from manager.orchestrator.core.kept_variables import (
 )
 from manager.secrets.core.variables import join_variable_names, parse_or_empty
 from manager.services.core.spec_diff import is_same_release
+from manager.stacks.core.changeset import Changeset
+from manager.stacks.core.remarks import Remark
+from manager.stacks.credentials.decision import Decision, Evidence, decide
 from manager.stacks.rules import read_rules
-from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.stacks import list_revisions
 from skep.api.credential_values import list_credentials
 from skep.api.labels.secret_variables import parse_variables
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DeployState, StackDeployRequest
+from skep.api.types.stacks import DeployState
 
 
-def review_variables(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
-    """Add a hazard for each replaced credential in a request; with --keep-secrets, correct it."""
+def review_variables(changeset: Changeset, specs: list[ServiceSpec]) -> list[ServiceSpec]:
+    """Add a hazard for each replaced credential in a file; with --keep-secrets, correct it."""
     present = map_settled_specs(changeset.tx, changeset.stack)
     if changeset.replaced is not None:  # its new values may be the reason for the hotfix
         present |= {name: s.spec for name, s in changeset.replaced.baseline.services.items()}
     history = CredentialHistory(changeset.tx, changeset.stack, present)
-    specs = _review(changeset, history, request.Spec.Services, request.RestoreSecrets)
-    return replace(request, Spec=replace(request.Spec, Services=specs))
+    return _review(changeset, history, specs, Evidence.UNKNOWN)
 
 
 def keep_variables(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
     """Return a rollback's target with the present credentials, unless it should restore them."""
-    tx, stack, restores = changeset.tx, changeset.stack, bool(changeset.restores_secrets)
+    tx, stack = changeset.tx, changeset.stack
     history = CredentialHistory(tx, stack, map_settled_specs(tx, stack))
-    specs = _review(changeset, history, [s.spec for s in snapshot.services.values()], restores)
+    specs = _review(
+        changeset, history, [s.spec for s in snapshot.services.values()], Evidence.VALID
+    )
     services = {spec.Name: replace(snapshot.services[spec.Name], spec=spec) for spec in specs}
     return replace(snapshot, services=services)
 
@@ -66,13 +69,17 @@ def _review(
     changeset: Changeset,
     history: CredentialHistory,
     specs: list[ServiceSpec],
-    restores: bool | None,
+    evidence: Evidence,
 ) -> list[ServiceSpec]:
-    """Return the specs to write, and add their hazards. If `restores` is None, the user chooses."""
+    """Return the specs to write, and add their hazards."""
     if not changeset.rules.keeps_secrets:
         return specs
-    may_keep = changeset.rules.keeps_variables
-    if may_keep and restores is False:
+    may_keep, decision = (
+        changeset.rules.keeps_variables,
+        decide(evidence, changeset.restores_secrets),
+    )
+    restores = decision is Decision.RESTORE
+    if may_keep and decision is Decision.KEEP:
         specs = [_keep(changeset, history, spec) for spec in specs]
     replaced = [(s.Name, name) for s in specs for name in history.find_replacements(s)]
     moved = [(s.Name, n) for s in specs for n in _iter_moved_to_secrets(changeset.tx, history, s)]
@@ -82,28 +89,28 @@ def _review(
             remedy += ", or add --keep-secrets" if replaced else ""
             remedy += ". If the earlier values are right, add --restore-secrets"
         services, names = (sorted(set(column)) for column in zip(*returning, strict=True))
-        hazard = Hazard(
-            Kind=HazardKind.CREDENTIAL,
-            Object=f"service {services[0]}" if len(services) == 1 else f"stack {changeset.stack}",
-            Message=f"a replaced credential is restored in {join_variable_names(names)}: it may "
+        hazard = Remark.hazard(
+            HazardKind.CREDENTIAL,
+            f"service {services[0]}" if len(services) == 1 else f"stack {changeset.stack}",
+            f"a replaced credential is restored in {join_variable_names(names)}: it may "
             "no longer be valid, or may have leaked",
-            Remedy=remedy,
+            remedy,
         )
-        changeset.hazards.append(hazard if restores else hazard.as_blocking("replaced", *returning))
+        changeset.remarks.append(hazard if restores else hazard.as_blocking("replaced", *returning))
     return specs
 
 
 def _keep(changeset: Changeset, history: CredentialHistory, spec: ServiceSpec) -> ServiceSpec:
     if (kept := history.keep(spec)) != spec:
         subject = join_variable_names(list_differing_variables(spec, kept)) or "its command"
-        hazard = Hazard(
-            Kind=HazardKind.CREDENTIAL,
-            Object=f"service {spec.Name}",
-            Message=f"it keeps the present credentials in {subject}, not the replaced ones",
-            Remedy="none if the present values are right. To return to the replaced values, use "
+        hazard = Remark.hazard(
+            HazardKind.CREDENTIAL,
+            f"service {spec.Name}",
+            f"it keeps the present credentials in {subject}, not the replaced ones",
+            "none if the present values are right. To return to the replaced values, use "
             "--restore-secrets",
         )
-        changeset.hazards.append(hazard)
+        changeset.remarks.append(hazard)
     return kept
 
 

@@ -6,8 +6,10 @@ deploy has several steps, these writes are undone, and each step stores its part
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.access.admission.core import references
@@ -15,13 +17,13 @@ from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.dependency_graph import DependencyGraph, build_graph
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.steps.cleaning import order_cleaning_steps
 from manager.stacks.steps.table import STEP_KINDS
 from manager.stacks.write.apply import write_objects
-from manager.stacks.write.changeset import Changeset
-from manager.stacks.write.data_copies import drop_unfilled_claim
+from manager.stacks.write.data_copies import DataPlan, drop_unfilled_claim
 from manager.stacks.write.secrets_and_configs import get_kind
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -36,34 +38,54 @@ _ObjectKey = tuple[str, str]
 """The kind and the name of an object."""
 
 
+class Order(Struct, frozen=True):
+    """The steps of a deploy, and the phases that its plan shows.
+
+    written:  the writes that stay in the transaction. With steps, these are only new logins.
+    target:   the stack after the last step; None without steps.
+    """
+
+    written: Changeset
+    phases: list[PlannedPhase] = field(default_factory=list)
+    steps: list[DeployStep] = field(default_factory=list)
+    target: StackSnapshot | None = None
+
+
 def divide_into_steps(
-    changeset: Changeset, request: StackDeployRequest, baseline: StackSnapshot
-) -> list[PlannedPhase]:
-    """Split a changeset into steps, undo the deferred writes, and return the planned phases.
+    changeset: Changeset,
+    request: StackDeployRequest,
+    baseline: StackSnapshot,
+    data: DataPlan,
+    *,
+    changes_password: bool,
+) -> Order:
+    """Split a changeset into steps, and undo the writes that they defer.
 
     Call this last in the same savepoint as `apply_spec`, with the request that it returned.
+    changes_password:  a database gets a password that a rollback may have to keep.
     """
     tx = changeset.tx
-    if changeset.errors:
-        return []
     services = {service.spec.Name: service for service in list_services(tx, changeset.stack)}
     changed = {service.spec.Name: service for service in changeset.list_changed_services()}
     graph = build_graph(changeset.stack, [service.spec for service in services.values()])
-    has_phases = changeset.rules.pulls_images_first or changeset.cleaning
+    has_phases = changeset.rules.pulls_images_first or data.cleaning
     if not has_phases and not changeset.rules.runs_gates_first:
         # A job may need a change that it does not declare, so only the tasks wait for it.
         graph = replace(graph, gates=frozenset())
+    only_step = DeployStep(DeployPhase.SERVICES, sorted(changed))
+    at_once = Order(changeset, _to_planned_phases(tx, [only_step], changed))
     if not changeset.rules.stores_steps:
-        return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
+        return at_once
     # Also wait for gate jobs that an earlier deploy or another command has left running.
     running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
     running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
     names = [*changed, *(job.spec.Name for job in running)]
-    steps = [*_plan_data_step(changeset), *order_cleaning_steps(graph, names, changeset.cleaning)]
+    steps = [DeployStep(DeployPhase.DATA, [], copies=[*data.copies])] if data.copies else []
+    steps += order_cleaning_steps(graph, names, data.cleaning)
     if not baseline.services and (len(steps) == 1 or not has_phases):
         # Write everything at once: no earlier release is at risk, and scripts expect the services
         # to exist as soon as the deploy returns.
-        return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
+        return at_once
     preparations = [step for kind in STEP_KINDS for step in kind.plan(changeset, baseline)]
     early = _list_early_services(graph, changed, baseline)
     early |= {name for name, new in changeset.successors.items() if early.intersection(new)}
@@ -72,19 +94,22 @@ def divide_into_steps(
     phases = _to_planned_phases(
         tx, displayed_steps, changed | {job.spec.Name: job for job in running}
     )
-    if preparations or len(steps) > 1:
-        steps = _add_writes(changeset, request, [*preparations, *steps], changed, early)
-        steps = _without_waits_for_loaders(steps, baseline)
-        changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
-        _undo_changes(changeset, request, services.keys() - changed.keys())
-        for job in running:
-            changeset.watch(job.id)
-        changeset.steps = [_with_spec_versions(tx, s) if s.writes else s for s in steps]
-    return phases
-
-
-def _plan_data_step(changeset: Changeset) -> list[DeployStep]:
-    return [DeployStep(DeployPhase.DATA, [], copies=changeset.copies)] if changeset.copies else []
+    if not preparations and len(steps) == 1:
+        return Order(changeset, phases)
+    # A rollback can keep only the secrets that exist, so the first step then writes them all.
+    may_keep = changes_password or (
+        request.RestoreSecrets is False and changeset.rules.keeps_variables
+    )
+    steps = _add_writes(
+        changeset, request, [*preparations, *steps], early, writes_secrets_first=may_keep
+    )
+    steps = _without_waits_for_loaders(steps, baseline)
+    target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
+    written = _undo_changes(changeset, request, data, services.keys() - changed.keys())
+    for job in running:
+        written.watch(job.id)
+    steps = [_with_spec_versions(tx, step) if step.writes else step for step in steps]
+    return Order(written, phases, steps, target)
 
 
 def _list_loaders(step: DeployStep) -> set[str]:
@@ -153,16 +178,14 @@ def _add_writes(
     changeset: Changeset,
     request: StackDeployRequest,
     steps: Sequence[DeployStep],
-    changed: dict[str, Service],
     early: Collection[str],
+    *,
+    writes_secrets_first: bool,
 ) -> list[DeployStep]:
     """Assign each changed object to the first step that uses it, or else to the last step."""
     unwritten = {(c.Kind, c.Name) for c in changeset.changes if c.Action != "remove"}
-    # A rollback can keep only the secrets that exist, so the first step writes them all.
-    may_keep = changeset.changed_databases or (
-        request.RestoreSecrets is False and changeset.rules.keeps_variables
-    )
-    secrets = {key for key in unwritten if key[0] == "secret" and may_keep}
+    changed = {service.spec.Name: service for service in changeset.list_changed_services()}
+    secrets = {key for key in unwritten if key[0] == "secret" and writes_secrets_first}
     result = []
     for step in steps:
         if step.pulls:
@@ -228,18 +251,17 @@ def _filter_request(
 
 
 def _undo_changes(
-    changeset: Changeset, request: StackDeployRequest, unchanged: Iterable[str]
-) -> None:
-    """Undo the tentative writes, but still update credentials of unchanged services."""
+    changeset: Changeset, request: StackDeployRequest, data: DataPlan, unchanged: Iterable[str]
+) -> Changeset:
+    """Undo the tentative writes, except the claims and the logins of unchanged services."""
     changeset.tx.undo()
-    for claim in changeset.unfilled:
+    for claim in data.unfilled:
         drop_unfilled_claim(changeset.tx, claim)
     for claim in changeset.adopted:
         store_claim(changeset.tx, claim)
-    auth_updates = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
-    write_objects(auth_updates, _filter_request(request, {("service", name) for name in unchanged}))
-    changeset.errors += auth_updates.errors
-    changeset.watched, changeset.created_ids = auth_updates.watched, []
+    written = dataclasses.replace(changeset, changes=[], remarks=[], watched=[], created_ids=[])
+    write_objects(written, _filter_request(request, {("service", name) for name in unchanged}))
+    return written
 
 
 def _with_spec_versions(tx: Transaction, step: DeployStep) -> DeployStep:

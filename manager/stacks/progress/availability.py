@@ -7,7 +7,7 @@ and the next deploy starts it again, as `docker compose up` does.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from manager.orchestrator.core.completion import has_completed
@@ -23,8 +23,7 @@ from manager.state.queries.node_status import may_get_traffic
 from manager.state.queries.stacks import list_revisions
 from manager.state.queries.targets import is_target
 from skep.api.labels.table.services import MAY_EXIT, Condition
-from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.stacks import NAMESPACE_LABEL, StackChange
+from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import RestartCondition
 from skep.process.times import MINUTE_NS
 
@@ -91,20 +90,3 @@ def is_exited_server(view: View | Transaction, service: Service, task: Task) -> 
         revision.state.is_final and task.running_ns < revision.meta.updated_ns < task.ended_ns
         for revision in list_revisions(view, stack)
     )
-
-
-def iter_rerun_hazards(tx: Transaction, changes: Iterable[StackChange]) -> Iterator[Hazard]:
-    """Yield a plan warning for each completed command that a rollback would run again."""
-    for change in changes:
-        service = tx.services.find(name=change.Name) if change.Tasks else None
-        if service is None or change.Tasks is None or not change.Tasks.Replaced:
-            continue
-        tasks = list_completed_tasks(tx, service, tx.now_ns)
-        if tasks and not any(is_exited_server(tx, service, task) for task in tasks):
-            yield Hazard(
-                Kind=HazardKind.DATA.value,
-                Object=f"service {change.Name}",
-                Message="its command has ended, and runs again as in the earlier release",
-                Remedy="if it is a migration, let a service depend on it with `condition: "
-                "service_completed_successfully`: a rollback runs no such job",
-            )

@@ -24,9 +24,9 @@ from manager.services.core.backup_settings import (
     list_backup_settings,
     select_settings,
 )
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.service_progress import ServiceProgress, overlay_progress
 from manager.stacks.steps.kind import StepKind
-from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployBackup, DeployStep, StackRevision, StackSnapshot
 from manager.state.objects.volume_operation import VolumeOperation

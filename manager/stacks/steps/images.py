@@ -12,10 +12,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import State
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.scheduling_dry_run import list_likely_nodes
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.steps.kind import StepKind
-from manager.stacks.write.changeset import Changeset
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from manager.orchestrator.claims.core.consumers import State
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.service_progress import ServiceProgress
-from manager.stacks.write.changeset import Changeset
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
 from skep.api.types.stacks import FailedTask

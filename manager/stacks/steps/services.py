@@ -13,14 +13,15 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.spec_diff import is_same_release
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.hotfix import is_running_job, list_related_version_ids
 from manager.stacks.core.members import take_snapshot, with_network_names
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.credentials.baseline import with_deployed_secrets
 from manager.stacks.machine import fail
+from manager.stacks.rules import read_revision_rules
 from manager.stacks.steps.kind import StepKind
 from manager.stacks.write.apply import write_objects
-from manager.stacks.write.changeset import Changeset
 from manager.stacks.write.removal import authorize_writes
 from manager.state.core.query import Rows, View
 from manager.state.core.transaction import Transaction
@@ -101,11 +102,20 @@ def write_step(
     step = revision.step
     if step is None or step.writes is None:
         return revision, []
-    changeset = Changeset(tx, revision.stack, revision.author, pruned_ids=[*revision.pruned_ids])
-    changeset.target = revision.snapshot
+    changeset = Changeset(
+        tx,
+        revision.stack,
+        read_revision_rules(tx, revision),
+        revision.author,
+        restores_secrets=step.writes.RestoreSecrets,
+        skips_canary=step.writes.SkipCanary,
+        pruned_ids=[*revision.pruned_ids],
+    )
+    planned = [saved.spec for saved in revision.snapshot.services.values()]
     before = take_snapshot(tx, revision.stack, uses_stable_specs=True)
     with changeset.attempt("phase", step.phase):
-        write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))
+        writes = _without_rotated(changeset, step.writes, revision.meta.created_ns)
+        write_objects(changeset, writes, planned)
         _copy_admission_results(tx, revision, step, changeset.watched)
         if changeset.errors:
             tx.undo()

@@ -9,26 +9,12 @@ from msgspec.structs import replace
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
-from manager.services.core.backup_admission import review_backups
-from manager.services.core.standby_admission import review_standby_copies
 from manager.services.references import check_image_exists
-from manager.stacks.checks.hidden_files import report_hidden_files
-from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.dependency_graph import disable_gate_restarts
-from manager.stacks.core.history import get_settings
-from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
-from manager.stacks.credentials.secrets import (
-    add_registry_auth_hazards,
-    find_rotations,
-    keep_credentials,
-)
-from manager.stacks.credentials.variables import keep_variables, review_variables
-from manager.stacks.rules import read_rules
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.credentials.variables import review_variables
 from manager.stacks.write.claims import check_new_services, prepare_volume_claims
-from manager.stacks.write.data_copies import plan_data_copies
-from manager.stacks.write.environments import enter_environment
 from manager.stacks.write.image_volumes import mount_image_volumes
 from manager.stacks.write.renames import stop_renamed_services
 from manager.stacks.write.secrets_and_configs import (
@@ -43,7 +29,6 @@ from manager.stacks.write.services import (
     restore_service,
     with_current_secrets_and_configs,
 )
-from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
@@ -51,43 +36,35 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.secret_versions import get_original_name, is_older_version
 from manager.state.queries.stacks import list_services
-from manager.upgrades.core.features import HOTFIXES
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
-from skep.api.labels.guards import describe_kept_guards, keep_guards
 from skep.api.labels.table.secrets import SEALED
 from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDefaults, StackDeployRequest
+from skep.api.types.stacks import StackDeployRequest
 
 
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
-    """Write the objects of a stack's spec, and return the request with defaults applied.
+    """Write the objects of a stack's spec, and return the request as it was written.
 
     Objects that are not in the spec are marked for pruning, but not removed yet.
     """
-    spec = request.Spec
-    enter_environment(changeset, request)
-    if request.Defaults is not None:
-        read_rules(changeset.tx, changeset.stack, request.Defaults).require_defaults()
-    if request.Replace or request.SkipCanary:
-        changeset.rules.require(HOTFIXES)
-    if running := find_replaced(changeset.tx, request):
-        changeset.replaced = with_rotated_baseline(changeset.tx, running)
-    if request.Defaults is not None and request.Defaults is not changeset.defaults:
-        _switch_defaults(changeset, request.Defaults)
-    request = replace(request, Spec=mount_image_volumes(changeset, request.Spec))
-    report_hidden_files(changeset, request.Spec.Services)
+    spec = mount_image_volumes(changeset, request.Spec)
     if changeset.rules.runs_gates_once:
-        request = replace(request, Spec=disable_gate_restarts(request.Spec))
-    request = review_variables(changeset, request)
-    if stopped := _prepare_services(changeset, request.Spec.Services, prunes=request.Prune):
-        services = [*stopped, *request.Spec.Services]
-        request = replace(request, Spec=replace(request.Spec, Services=services))
-    write_objects(changeset, request)
+        spec = disable_gate_restarts(spec)
+    services = review_variables(changeset, spec.Services)
+    # Claims must see the final specs, and a renamed service must stop before its successor starts.
+    stopped = _prepare_services(changeset, services, prunes=request.Prune)
+    written = replace(request, Spec=replace(spec, Services=[*stopped, *services]))
+    write_objects(changeset, written)
     check_new_services(changeset)
-    add_registry_auth_hazards(changeset, request)
+    _prune(changeset, request)
+    return written
+
+
+def _prune(changeset: Changeset, request: StackDeployRequest) -> None:
+    spec = request.Spec
     leftover_ids = [] if changeset.replaced is None else changeset.replaced.created_ids
     declared = {
         *(("service", service.Name) for service in spec.Services),
@@ -102,10 +79,6 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
             _mark_for_pruning(changeset, kind, name, object_id)
         elif (kind, name) not in declared and kind == "service":
             changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
-    _check_dependencies(changeset)
-    _check_backups(changeset, [service.Name for service in spec.Services])
-    plan_data_copies(changeset, request.DataFrom)
-    return request
 
 
 def _prepare_services(
@@ -116,31 +89,14 @@ def _prepare_services(
     return stop_renamed_services(changeset, specs, writers, prunes=prunes)
 
 
-def _switch_defaults(changeset: Changeset, defaults: StackDefaults) -> None:
-    if not get_settings(changeset.tx, changeset.stack).IsNew:
-        changeset.warnings.append(
-            f"stack {changeset.stack} switches from the defaults {changeset.defaults} to "
-            f"{defaults}; a rollback does not switch it back"
-        )
-    changeset.rules = read_rules(changeset.tx, changeset.stack, defaults)
-
-
-def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
+def write_objects(
+    changeset: Changeset, request: StackDeployRequest, planned: Sequence[ServiceSpec] = ()
+) -> None:
     """Write the objects of a request, which covers the whole stack or one step of its deploy.
 
-    Later steps call this function directly, with a request that `apply_spec` has prepared.
+    planned:  for a step, the specs that the stack has after its last step.
     """
     spec = request.Spec
-    changeset.restores_secrets = request.RestoreSecrets
-    if request.Project is not None and changeset.rules.stores_project:
-        check_project(request.Project)
-        changeset.project = request.Project
-    elif changeset.project is not None and changeset.rules.stores_project:
-        changeset.warnings.append(
-            f"stack {changeset.stack} was deployed by a newer `skep`. This client may give its "
-            "services other folders and files, and shows no hazards: upgrade it"
-        )
-    changeset.skips_canary = request.SkipCanary
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):
             labels = changeset.with_namespace(network.Labels)
@@ -160,7 +116,7 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
         return  # each service would report the rejected secret as missing
     services = [SavedService(s, request.RegistryAuth.get(s.Name, "")) for s in spec.Services]
     _write_services(changeset, services, put_service)
-    defer_smoke_tests(changeset)
+    defer_smoke_tests(changeset, planned)
     check_new_versions(changeset)
 
 
@@ -177,7 +133,6 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
             spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=force_update))
         restore_service(changeset, replace(saved, spec=spec))
 
-    snapshot = keep_variables(changeset, keep_credentials(changeset, snapshot))
     _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
     specs = [saved.spec for saved in snapshot.services.values()]
     stopped = _prepare_services(changeset, specs, prunes=True)
@@ -200,32 +155,10 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
             _mark_for_pruning(changeset, kind, name, object_id)
 
 
-def apply_baseline(
-    changeset: Changeset, baseline: StackSnapshot, since_ns: int, *, has_succeeded: bool
-) -> None:
-    """Undo the deploy that started at `since_ns`. Guards, and later rotations, stay in effect.
-
-    has_succeeded:  the release has served, so a rotation that a service has taken back has failed.
-    """
-    rotated = find_rotations(changeset.tx, baseline, since_ns)
-
-    def write(changeset: Changeset, saved: SavedService) -> None:
-        present, new_ids = changeset.tx.services.find(name=saved.spec.Name), rotated
-        if present is not None and has_succeeded:
-            used_ids = list_secret_and_config_ids(present.spec.TaskTemplate)
-            new_ids = {old: new for old, new in rotated.items() if old not in used_ids}
-        template = replace_version_ids(saved.spec.TaskTemplate, new_ids)
-        spec = replace(saved.spec, TaskTemplate=template)
-        if present is None:
-            restore_service(changeset, replace(saved, spec=spec))
-            return
-        guarded = keep_guards(present.spec, spec)
-        restore_service(changeset, replace(saved, spec=guarded))
-        notes = describe_kept_guards(present.spec.Labels, spec.Labels, guarded.Labels)
-        changeset.notes += [(f"service {spec.Name}", note) for note in notes]
-
+def apply_baseline(changeset: Changeset, baseline: StackSnapshot, since_ns: int) -> None:
+    """Undo the writes of the deploy that started at `since_ns`. Later rotations stay in effect."""
     _restore_dependencies(changeset, baseline, since_ns)
-    _write_services(changeset, baseline.services.values(), write)
+    _write_services(changeset, baseline.services.values(), restore_service)
 
 
 def _restore_dependencies(changeset: Changeset, snapshot: StackSnapshot, since_ns: int) -> None:
@@ -297,21 +230,3 @@ def _list_members(changeset: Changeset) -> Collection[tuple[str, str, str]]:
 def _mark_for_pruning(changeset: Changeset, kind: str, name: str, object_id: str) -> None:
     changeset.pruned_ids.append(object_id)
     changeset.record(kind, name, "remove")
-
-
-def _check_dependencies(changeset: Changeset) -> None:
-    if changeset.errors:  # a refused service would look like a missing dependency
-        return
-    for watched in changeset.watched:
-        service = changeset.tx.services.require(watched.id)
-        problems = iter_unsatisfiable_dependencies(changeset.tx, service)
-        changeset.errors += [f"service {watched.name}: {problem}" for problem in problems]
-
-
-def _check_backups(changeset: Changeset, service_names: Collection[str]) -> None:
-    if not changeset.errors:  # a refused service would still have its old labels
-        removed_names = changeset.list_pruned_services()
-        for review in (review_backups, review_standby_copies):
-            errors, warnings = review(changeset.tx, service_names, removed_names)
-            changeset.errors += errors
-            changeset.warnings += warnings

@@ -51,10 +51,11 @@ from manager.orchestrator.claims.core.placement import (
 )
 from manager.orchestrator.core.overlap import check_overlap, find_exclusive_source
 from manager.scheduler.core.constraint import is_met, parse_constraints
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.core.changeset import Changeset
+from manager.stacks.core.remarks import Remark
 from manager.state.queries.stacks import list_services
 from skep.api.types.claims import describe_data
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 
 
@@ -102,8 +103,8 @@ def prepare_volume_claims(
         },
         enables_pinning=pins_volumes and not was_pinned,
     )
-    changeset.hazards += _iter_stack_hazards(changeset, change, specs)
-    changeset.hazards += iter_hazards(tx, change.before, change.after, declared)
+    changeset.remarks.extend(_iter_stack_hazards(changeset, change, specs))
+    changeset.add_hazards(iter_hazards(tx, change.before, change.after, declared))
     planned = dict.fromkeys(stored) | change.after
     seen: set[str] = set()
     for consumer in filter(None, map(change.after.get, declared)):
@@ -126,27 +127,27 @@ def check_new_services(changeset: Changeset) -> None:
 
 def _iter_stack_hazards(
     changeset: Changeset, change: _ServiceChanges, specs: Sequence[ServiceSpec]
-) -> Iterator[Hazard]:
+) -> Iterator[Remark]:
     tx, stack = changeset.tx, changeset.stack
     if changeset.rules.pins_volumes:
-        yield from iter_global_hazards(tx, specs, change.after)
-        yield from iter_old_node_hazards(tx, stack, change.after)
+        yield from map(Remark.from_hazard, iter_global_hazards(tx, specs, change.after))
+        yield from map(Remark.from_hazard, iter_old_node_hazards(tx, stack, change.after))
         if change.enables_pinning and change.before:
-            yield Hazard(
-                Kind=HazardKind.DATA.value,
-                Object=f"stack {stack}",
-                Message="its volumes get a home where their tasks run. If an image declares a "
+            yield Remark.hazard(
+                HazardKind.DATA,
+                f"stack {stack}",
+                "its volumes get a home where their tasks run. If an image declares a "
                 "VOLUME that the file does not mount, the next task starts with that volume "
                 "empty; later tasks keep its data",
-                Remedy="look for such volumes with `docker inspect SERVICE.1`, and copy their data "
+                "look for such volumes with `docker inspect SERVICE.1`, and copy their data "
                 "out first: `docker cp SERVICE.1:PATH .`",
             )
     elif has_auto_claims(tx, stack):
-        yield Hazard(
-            Kind=HazardKind.DATA.value,
-            Object=f"stack {stack}",
-            Message="with the defaults 0.3.0, new volumes get no home; those that have one keep it",
-            Remedy=f"deploy with `{changeset.rules.defaults_flag}`",
+        yield Remark.hazard(
+            HazardKind.DATA,
+            f"stack {stack}",
+            "with the defaults 0.3.0, new volumes get no home; those that have one keep it",
+            f"deploy with `{changeset.rules.defaults_flag}`",
         )
 
 
@@ -167,7 +168,8 @@ def _place_group(
     ]
     if not errors and first.mounts and count_tasks(group) > 1:
         errors = [*filter(None, [_explain_unplaceable(changeset, change, group)])]
-    changeset.errors += [f"service {first.name}: {error}" for error in dict.fromkeys(errors)]
+    for error in dict.fromkeys(errors):
+        changeset.refuse("service", first.name, error)
 
 
 def _iter_new_mounts(
@@ -287,9 +289,11 @@ def _iter_renamed_services(
                 mode = replace(old.spec.Mode, Replicated=replace(replicated, Replicas=0))
                 yield replace(old.spec, Mode=mode)
             else:
-                changeset.errors.append(
-                    f"service {consumer.name}: it would write to {describe_data(source)} beside "
-                    f"{name}, which is not in the file: deploy with --prune, which stops it first"
+                changeset.refuse(
+                    "service",
+                    consumer.name,
+                    f"it would write to {describe_data(source)} beside "
+                    f"{name}, which is not in the file: deploy with --prune, which stops it first",
                 )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.data.stack_copies.core.plan import VolumeCopy, merge_copies, plan_copy
@@ -15,14 +16,16 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.mounts import to_data_mount
 from manager.orchestrator.core.data_copies import is_mounted
 from manager.orchestrator.core.overlap import receives_traffic
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.dependency_graph import build_graph
+from manager.stacks.core.history import get_deployed_number
+from manager.stacks.core.remarks import Remark
 from manager.stacks.rules import read_rules
-from manager.stacks.write.changeset import Changeset
 from manager.state.core.names import check_stack_name
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, DataCopy
 from manager.state.objects.owners import get_owner
-from manager.state.objects.stack import DeployCleaning
+from manager.state.objects.stack import DeployCleaning, DeployCopy
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_copies import list_unready_claims
 from manager.state.queries.mounts import list_mounts
@@ -39,11 +42,18 @@ from skep.api.labels.volume_use import get_volume_use, is_member_state
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
-from skep.api.types.plan_notes import PlanNote
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import FieldChange, StackDeployRequest
 from skep.api.types.volume_operations import VolumeOperationPhase
 from skep.process.times import SECOND_NS, to_api_time
+
+
+class DataPlan(Struct, frozen=True):
+    """A deploy's data copies. `unfilled` are the claims of earlier copies, which it gives up."""
+
+    copies: Sequence[DeployCopy] = ()
+    cleaning: DeployCleaning | None = None
+    unfilled: Sequence[Claim] = ()
 
 
 def admit_data_source(
@@ -72,24 +82,24 @@ def admit_data_source(
     )
 
 
-def plan_data_copies(changeset: Changeset, source: str) -> None:
+def plan_data_copies(changeset: Changeset, source: str) -> DataPlan:
     """Plan the copies from a stack, if any, and the cleaning. Call it after the stack's writes."""
     tx, stack = changeset.tx, changeset.stack
     if changeset.errors or not (source or list_unready_claims(tx, stack)):
-        return
+        return DataPlan()
     specs = [s.spec for s in list_services(tx, stack) if s.id not in changeset.pruned_ids]
     volumes = map_volumes(tx, stack, specs)
     with changeset.attempt("stack", stack):
         if any(operation.is_irreversible for operation in list_active_copies(tx, stack)):
             raise Conflict("a node is installing its copied data: try again in a moment")
-        changeset.unfilled = [c for c in list_unready_claims(tx, stack) if c.is_unfilled]
-        for claim in changeset.unfilled:
+        unfilled = [c for c in list_unready_claims(tx, stack) if c.is_unfilled]
+        for claim in unfilled:
             drop_unfilled_claim(tx, claim)
             if not source and claim.source in volumes and claim.id not in tx.claims:
                 _warn_of_empty(changeset, claim.source, "this deploy has no --data-from")
-        if source:
-            _plan_volumes(changeset, source, specs, volumes)
-        _plan_cleaning(changeset, specs, volumes)
+        copies = _plan_volumes(changeset, source, specs, volumes) if source else []
+        return DataPlan(copies, _plan_cleaning(changeset, specs, volumes), unfilled)
+    return DataPlan()
 
 
 def _plan_volumes(
@@ -97,16 +107,17 @@ def _plan_volumes(
     source: str,
     specs: Sequence[ServiceSpec],
     volumes: Mapping[str, StackVolume],
-) -> None:
+) -> list[DeployCopy]:
     tx, planned = changeset.tx, []
+    is_first_deploy = not get_deployed_number(tx, changeset.stack)
     if not changeset.rules.pins_volumes:
         raise Conflict(f"copied volumes need homes: deploy with `{changeset.rules.defaults_flag}`")
     source_specs = [s.spec for s in list_services(tx, source) if get_owner(s) == source]
     sources = map_volumes(tx, source, source_specs)
     new = {name: volume for name, volume in volumes.items() if not _exists(tx, volume)}
-    if not source_specs and (new or not changeset.base_number):
+    if not source_specs and (new or is_first_deploy):
         raise Conflict(f"cannot copy data from {source}: no such stack has services")
-    changeset.plan_notes += [_describe_kept(tx, v) for v in volumes.values() if v.name not in new]
+    changeset.remarks.extend(_describe_kept(tx, v) for v in volumes.values() if v.name not in new)
     needs_cleaning = any(CLEANS_DATA.read(spec.Labels) for spec in specs)
     for name, volume in new.items():
         with changeset.attempt("volume", name):
@@ -116,9 +127,10 @@ def _plan_volumes(
                 _add_copy(changeset, volume, planned[-1], record)
             else:
                 _warn_of_empty(changeset, name, f"{source} has no matching volume")
-    changeset.copies = merge_copies(planned)
-    if planned or not changeset.base_number:
-        changeset.warnings += _iter_omissions(tx, source, specs, {*volumes, *sources})
+    if planned or is_first_deploy:
+        omissions = _iter_omissions(tx, source, specs, {*volumes, *sources})
+        changeset.remarks.extend(Remark.warning("", text) for text in omissions)
+    return merge_copies(planned)
 
 
 def _exists(state: State, volume: StackVolume) -> bool:
@@ -152,7 +164,7 @@ def _warn_of_empty(changeset: Changeset, name: str, cause: str) -> None:
     changeset.warn("volume", name, [f"it starts empty, since {cause}"])
 
 
-def _describe_kept(state: State, volume: StackVolume) -> PlanNote:
+def _describe_kept(state: State, volume: StackVolume) -> Remark:
     message, remedy = "exists, and gets no copy", "--data-from fills only new volumes"
     for claim in list_volume_claims(state, volume.name, volume.stack):
         if (copy := claim.data_copy) and copy.time_ns:
@@ -161,7 +173,7 @@ def _describe_kept(state: State, volume: StackVolume) -> PlanNote:
             if not is_up(state.nodes.get(claim.node_id)):
                 message = f"gets no new copy, although its node {claim.hostname} is down"
             remedy = f"to discard this data for a new copy, remove {volume.stack} and its volumes"
-    return PlanNote(Kind="data", Object=f"volume {volume.name}", Message=message, Remedy=remedy)
+    return Remark.note("data", f"volume {volume.name}", message, remedy)
 
 
 def _iter_omissions(
@@ -197,7 +209,7 @@ def _is_cache(mount: Mount) -> bool:
 
 def _plan_cleaning(
     changeset: Changeset, specs: Sequence[ServiceSpec], volumes: Mapping[str, StackVolume]
-) -> None:
+) -> DeployCleaning | None:
     """Plan the cleaning of the new copies, and of those that an earlier deploy has left."""
     tx, stack = changeset.tx, changeset.stack
     claims = [
@@ -206,7 +218,7 @@ def _plan_cleaning(
         if claim.data_copy and claim.data_copy.needs_cleaning and is_mounted(tx, claim)
     ]
     if not claims:
-        return
+        return None
     jobs = [spec.Name for spec in specs if CLEANS_DATA.read(spec.Labels)]
     if not jobs:
         raise Conflict(
@@ -217,19 +229,22 @@ def _plan_cleaning(
     for service in list_services(tx, stack):
         name = service.spec.Name
         if name in (*jobs, *dependencies) and receives_traffic(service.spec):
-            changeset.errors.append(
-                f"service {name}: it starts before {jobs[0]} has cleaned the copy, so it may have "
-                "no published port or route"
+            changeset.refuse(
+                "service",
+                name,
+                f"it starts before {jobs[0]} has cleaned the copy, so it may have "
+                "no published port or route",
             )
     for claim in (claim for claim in claims if not claim.is_unfilled):
         field = FieldChange("Data", "an uncleaned copy", f"cleaned by {', '.join(jobs)}")
         changeset.record("volume", claim.source, "update", [field])
-    changeset.cleaning = DeployCleaning(
+    cleaning = DeployCleaning(
         jobs=jobs, dependencies=sorted(dependencies), claim_ids=[claim.id for claim in claims]
     )
     _check_no_readers(
-        changeset, changeset.cleaning, [volumes[c.source] for c in claims if c.source in volumes]
+        changeset, cleaning, [volumes[c.source] for c in claims if c.source in volumes]
     )
+    return cleaning
 
 
 def _check_no_readers(

@@ -9,20 +9,14 @@ import posixpath
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.slots import list_eligible_node_ids
-from manager.reporting.finding import join_names
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.write.services import inherit_stored_fields
 from manager.state.queries.mounts import get_subpath, list_mounts
-from manager.state.queries.node_release import has_engine_0_5
-from manager.state.queries.node_status import get_node_name
 from manager.trust.core.checks import get_image
 from manager.upgrades.core.features import Feature, get_schema
 from skep.api.databases import is_database
-from skep.api.image_mounts import iter_mounted_images
 from skep.api.labels.table.services import VOLUME_FROM_IMAGE
 from skep.api.types.containers import ImageOptions, Mount
-from skep.api.types.nodes import has_engine
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import Placement
@@ -43,26 +37,6 @@ def mount_image_volumes(changeset: Changeset, stack: StackSpec) -> StackSpec:
             services = [_replace_mounts(spec, volume, owner, path) for spec in stack.Services]
             stack = replace(stack, Services=services)
     return stack
-
-
-def warn_of_unfetched_mounts(changeset: Changeset) -> None:
-    """Name the nodes that may run a changed service, but do not fetch the images that it mounts."""
-    tx = changeset.tx
-    for service in filter(None, (tx.services.get(watched.id) for watched in changeset.watched)):
-        if not {*iter_mounted_images(service.spec.TaskTemplate)} - {get_image(service.spec)}:
-            continue
-        names = [
-            get_node_name(tx, node.id)
-            for node in map(tx.nodes.require, list_eligible_node_ids(tx, service))
-            if has_engine(node.description) and not has_engine_0_5(node)
-        ]
-        if names:
-            warning = (
-                f"a release before 0.5.0 runs on {join_names(names)}, and cannot fetch the "
-                f"mounted image that {VOLUME_FROM_IMAGE} needs: tasks may fail there. Upgrade "
-                "first, or add a placement constraint"
-            )
-            changeset.warn("service", service.spec.Name, [warning])
 
 
 def _find_origin(

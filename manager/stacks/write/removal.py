@@ -30,10 +30,15 @@ def authorize_writes(tx: Transaction, revision: StackRevision, *, is_undo: bool 
         changes.admit_deploy_step(tx, revision, is_undo=is_undo)
 
 
-def remove_new_services(tx: Transaction, revision: StackRevision) -> None:
-    """Remove the services that a deploy has created, except a database that is initializing."""
+def list_new_service_ids(tx: Transaction, revision: StackRevision) -> list[str]:
+    """Return the services that a rollback removes now: not a database that is initializing."""
     spared_ids = {service.id for service in list_spared_services(tx, revision, tx.now_ns)}
-    _remove_services(tx, revision, [id_ for id_ in revision.created_ids if id_ not in spared_ids])
+    return [id_ for id_ in revision.created_ids if id_ in tx.services and id_ not in spared_ids]
+
+
+def remove_new_services(tx: Transaction, revision: StackRevision) -> None:
+    """Remove the services that a deploy has created."""
+    _remove_services(tx, revision, list_new_service_ids(tx, revision))
 
 
 def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> None:

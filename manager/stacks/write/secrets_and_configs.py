@@ -15,13 +15,12 @@ from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import check_gateway_tls_use
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec, check_changed_labels
 from manager.secrets.sources import find_source
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.credentials.secrets import (
     add_secret_hazard,
-    add_variable_hazards,
     keep_rotated_value,
     reject_stale_return,
 )
-from manager.stacks.write.changeset import Changeset
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent
@@ -104,7 +103,6 @@ def restore_secret_or_config(changeset: Changeset, saved: SavedContent, since_ns
 def check_new_versions(changeset: Changeset) -> None:
     """Check new data against the services that use it. Call this once the services are written."""
     tx = changeset.tx
-    add_variable_hazards(changeset)
     for change in changeset.changes:
         if change.Kind in ("secret", "config") and change.Action != "remove":
             version = (tx.secrets if change.Kind == "secret" else tx.configs).find(name=change.Name)

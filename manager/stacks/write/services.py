@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from manager.gateway.core.option_admission import list_guard_hazards
@@ -20,10 +22,10 @@ from manager.services.core.spec_diff import diff_specs, keep_equivalent_template
 from manager.services.create import add_service
 from manager.services.references import resolve_networks
 from manager.services.update import check_replacement, manual_rollback_status, store_update
+from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.members import with_network_names
 from manager.stacks.progress.availability import has_exited_server
 from manager.stacks.progress.task_progress import has_stalled
-from manager.stacks.write.changeset import Changeset
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState
@@ -93,8 +95,8 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         changeset.collector,
         skips_rollout=changeset.skips_canary,
     )
-    changeset.hazards += check_write_hazards(tx, service, updated)
-    changeset.hazards += [] if is_renamed else list_guard_hazards(service.spec, spec)
+    changeset.add_hazards(check_write_hazards(tx, service, updated))
+    changeset.add_hazards([] if is_renamed else list_guard_hazards(service.spec, spec))
     rollout = active_rollout(tx, service.id)
     has_no_replicas = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
     # With zero replicas, complete the rollout now, unless the autoscaler will add the first task.
@@ -107,11 +109,12 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     changeset.watch(service.id)
 
 
-def defer_smoke_tests(changeset: Changeset) -> None:
-    """Skip the runs that writing smoke tests has started: only a rollout has tasks to test."""
-    services, target = changeset.tx.services, changeset.target
-    # The tested service may be written only in a later phase.
-    planned = [] if target is None else [saved.spec for saved in target.services.values()]
+def defer_smoke_tests(changeset: Changeset, planned: Sequence[ServiceSpec]) -> None:
+    """Skip the runs that writing smoke tests has started: only a rollout has tasks to test.
+
+    planned:  the specs of later steps, one of which may be that of the tested service.
+    """
+    services = changeset.tx.services
     for watched in changeset.watched if changeset.rules.defers_smoke_tests else ():
         service = services.find(name=watched.name)
         if service and service.job and is_smoke_test(changeset.tx, service, planned):
@@ -138,7 +141,7 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
         _watch_if_updating(changeset, service)
         return
     check_replacement(tx, service, spec)
-    changeset.hazards += list_guard_hazards(service.spec, spec)
+    changeset.add_hazards(list_guard_hazards(service.spec, spec))
     restored = replace(
         with_new_spec(service, spec, tx.now_ns),
         registry_auth=saved.registry_auth,

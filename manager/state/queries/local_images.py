@@ -22,16 +22,18 @@ from skep.api.types.tasks import TaskSpec
 WANTED_COPIES: Final = 2
 
 
+def lacks_image_sharing(node: Node) -> bool:
+    """Return whether a node runs tasks, but its release cannot fetch images from peers."""
+    is_engine = bool(node.description.Hostname) and has_engine(node.description)
+    return is_engine and not has_engine_0_4(node)
+
+
 def list_older_node_ids(view: View) -> Sequence[str]:
-    """Return the nodes that run tasks, but whose release cannot fetch images from peers."""
+    """Return the nodes that lack image sharing."""
     memo = view.get_memo(NODES, "")
     if "without_image_sharing" not in memo:
         memo["without_image_sharing"] = [
-            node.id
-            for node in view.nodes.scan()
-            if node.description.Hostname
-            and has_engine(node.description)
-            and not has_engine_0_4(node)
+            node.id for node in view.nodes.scan() if lacks_image_sharing(node)
         ]
     node_ids: list[str] = memo["without_image_sharing"]
     return node_ids

@@ -94,7 +94,7 @@ OLD_BUGS = {
         "manager/secrets/core/progress.py", "is_locked_out(view, spec)", "False"
     ),
     # A deploy's backup kept the database locked after the deploy's rollback.
-    "orphaned-backup": OldBug("manager/stacks/transitions.py", "cancel_step(tx, before)", "pass"),
+    "orphaned-backup": OldBug("manager/stacks/deploy.py", "cancel_step(tx, before)", "pass"),
     # The next three are broken variants of a preview's expiry, for `--previews`.
     "expiry-by-date": OldBug(
         "manager/previews/loop.py", "seen.remaining_ns - elapsed_ns", "seen.expires_ns - tx.now_ns"

@@ -10,7 +10,7 @@ from manager.nodes.operations import remove_node
 from manager.orchestrator.drain.operations import drain_node, inspect_drain, plan_drain
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
-from manager.stacks.deploy import StackRefused
+from manager.stacks.core.refusals import StackRefused
 from manager.stacks.manual_rollback import plan_rollback
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.principal import SYSTEM

@@ -9,7 +9,7 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object, update_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.create import create_service
-from manager.stacks.deploy import StackRefused
+from manager.stacks.core.refusals import StackRefused
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec, StaleVersion

@@ -3,7 +3,7 @@
 import pytest
 
 from manager.services.revisions import roll_back_to_revision
-from manager.stacks.deploy import StackRefused
+from manager.stacks.core.refusals import StackRefused
 from manager.trust.policy import apply_policy, explain_verdict
 from skep.api.access.principal import SYSTEM
 from skep.api.types.stacks import NAMESPACE_LABEL

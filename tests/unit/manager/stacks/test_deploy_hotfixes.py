@@ -7,7 +7,7 @@ import pytest
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.stacks.deploy import DeployInProgress, JobInProgress
+from manager.stacks.core.refusals import DeployInProgress, JobInProgress
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM
 from skep.api.types.secrets import SecretSpec

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.services.create import create_service
-from manager.stacks.deploy import DeployInProgress, StackRefused
+from manager.stacks.core.refusals import DeployInProgress, StackRefused
 from manager.stacks.steps.table import assess_deploy
 from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict, InvalidArgument

@@ -7,12 +7,15 @@ from msgspec.structs import replace
 
 from manager.stacks import deploy
 from manager.stacks.checks.mounts import iter_removal_hazards
-from manager.stacks.checks.table import HazardsNotAccepted
+from manager.stacks.core.refusals import HazardsNotAccepted
+from manager.stacks.images import StackImages
+from manager.stacks.plan.deploy import DeployInputs, make_plan
+from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, StackDefaults
+from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.orchestrator.core.world import job
@@ -175,13 +178,15 @@ def test_name_outlasts_a_failed_deploy_but_not_a_successful_one(shop) -> None:
 
 
 def test_hazard_that_arises_after_the_dry_run_blocks(shop, monkeypatch) -> None:
-    early_plan = shop.plan(RENAMED)
+    request = StackDeployRequest(Spec=RENAMED)
+    inputs = DeployInputs(request, StackImages({}), UNRESTRICTED, None)
+    early_plan = shop.call(shop.env.store.dry_run(lambda tx: make_plan(tx, inputs)))
     shop.deploy(stack(db(), web()))
 
     async def plan_early(*_):
         return early_plan
 
-    monkeypatch.setattr(deploy, "_plan", plan_early)
+    monkeypatch.setattr(deploy, "_dry_run", plan_early)
     with pytest.raises(HazardsNotAccepted):
         shop.start(RENAMED)
 
@@ -272,7 +277,7 @@ def test_removed_built_database_blocks_for_its_folder(shop) -> None:
 
     hazards = shop.call(shop.env.store.dry_run(lambda tx: [*iter_removal_hazards(tx, [built], [])]))
 
-    assert [h.Message for h in hazards] == ["it is removed, and leaves the folder /srv/rows behind"]
+    assert [h.message for h in hazards] == ["it is removed, and leaves the folder /srv/rows behind"]
 
 
 def test_name_accepts_no_other_password(running) -> None:

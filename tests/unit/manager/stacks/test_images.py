@@ -3,7 +3,7 @@
 import pytest
 
 from manager.services.update import update_service
-from manager.stacks.deploy import StackRefused
+from manager.stacks.core.refusals import StackRefused
 from manager.trust.admission import ImageChanged
 from manager.trust.core.checks import get_image, with_image
 from manager.trust.policy import apply_policy

@@ -13,7 +13,7 @@ from manager.secrets.retention_loop import REMOVAL_GRACE_S
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.create import create_service
 from manager.services.remove import remove_service
-from manager.stacks.deploy import StackRefused
+from manager.stacks.core.refusals import StackRefused
 from manager.stacks.machine import to_stack_event
 from manager.stacks.status import inspect_stack, list_history, list_stacks
 from manager.state.core.tables import STACK_REVISIONS

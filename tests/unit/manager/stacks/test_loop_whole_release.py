@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.release import ReleaseFailing
 from manager.rollouts.operations import inspect_rollout
-from manager.stacks.deploy import DeployInProgress
+from manager.stacks.core.refusals import DeployInProgress
 from manager.stacks.status import inspect_stack
 from manager.state.core.transaction import Transaction
 from skep.api.compatibility import CompatibilityLevel

@@ -5,7 +5,7 @@ import pytest
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.stacks.checks.table import HazardsNotAccepted
+from manager.stacks.core.refusals import HazardsNotAccepted
 from skep.api.access.principal import SYSTEM
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.stateful.invariants import live_tasks

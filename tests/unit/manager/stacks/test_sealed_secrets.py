@@ -16,7 +16,7 @@ from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import prepare_variable_rotation
 from manager.secrets.sealed.operations import retire_key, rotate_key
 from manager.services.update import roll_back_service
-from manager.stacks.deploy import StackRefused
+from manager.stacks.core.refusals import StackRefused
 from manager.stacks.status import inspect_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.contents import ContentVersion

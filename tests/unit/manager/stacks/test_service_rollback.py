@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.services.revisions import NoSuchRevision
-from manager.stacks.service_rollback import plan_service_rollback
+from manager.stacks.rollback.service import plan_service_rollback
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.revisions import ServiceRollbackPlan
 from tests.unit.manager.orchestrator.core.world import replicas

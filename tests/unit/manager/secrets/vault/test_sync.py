@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from manager.secrets.kinds import SECRET
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import plan_rotation, rotate_secret_or_config
-from manager.stacks.deploy import StackRefused, deploy_stack
+from manager.stacks.core.refusals import StackRefused
+from manager.stacks.deploy import deploy_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
 from skep.api.types.objects import Driver

@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.stacks.core.ended_standby_copies import iter_standby_hazards
+from manager.stacks.checks.backups import iter_standby_hazards
 from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.containers import Mount, VolumeOptions
@@ -34,7 +34,7 @@ def web(labels):
 def test_lost_setting_is_a_hazard(old, new, expected):
     hazards = iter_standby_hazards([web(old)], [*map(web, new)])
 
-    assert [hazard.Message for hazard in hazards] == expected
+    assert [hazard.message for hazard in hazards] == expected
 
 
 def test_plan_and_rollback_name_a_deleted_copy(shop):

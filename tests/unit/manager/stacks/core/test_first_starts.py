@@ -3,7 +3,7 @@
 import pytest
 
 from manager.orchestrator.claims.core.first_starts import check_first_starts
-from manager.stacks.checks.table import HazardsNotAccepted
+from manager.stacks.core.refusals import HazardsNotAccepted
 from manager.stacks.manual_rollback import roll_back_stack
 from manager.stacks.status import inspect_stack
 from skep.api.access.principal import SYSTEM

@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.stacks.checks.table import HazardsNotAccepted
+from manager.stacks.core.refusals import HazardsNotAccepted
 from manager.stacks.manual_rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM

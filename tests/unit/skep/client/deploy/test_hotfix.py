@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from manager.stacks.deploy import DeployInProgress, JobInProgress
+from manager.stacks.core.refusals import DeployInProgress, JobInProgress
 from manager.state.objects.stack import StackRevision
 from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.client import waiting

@@ -12,11 +12,12 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.services.core.spec_diff import diff_specs
 from manager.services.revisions import admit_revision, apply_rollback
 from manager.services.update import find_current_service
-from manager.stacks.checks.backups import iter_backup_hazards
-from manager.stacks.checks.forecast import list_downtime_hazards
-from manager.stacks.core.ended_standby_copies import iter_standby_hazards
+from manager.stacks.checks.backups import iter_backup_hazards, iter_standby_hazards
+from manager.stacks.checks.downtime import iter_downtime_hazards
+from manager.stacks.core.remarks import Remark, list_hazards
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
-from manager.stacks.write.changeset import Changeset
+from manager.stacks.plan.plan import limit_acceptance
+from manager.stacks.rules import read_rules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
@@ -43,7 +44,7 @@ def _simulate_rollback(
 ) -> ServiceRollbackPlan:
     old = resolve_service(tx.services, ref)
     stack, name = get_owner(old), old.spec.Name
-    changeset = Changeset(tx, stack, "")
+    rules = read_rules(tx, stack)
     backups = list_backup_settings(tx)
     warnings = [*(apply_rollback(tx, ref, number, image, "").Warnings or ())]
     service = tx.services.require(old.id)
@@ -53,10 +54,12 @@ def _simulate_rollback(
         warnings.append(f"{count} of its tasks would find no node: {reason}")
     # The other services of its stack may depend on it, which makes it a server.
     services = list_services(tx, stack) if stack else [service]
-    changeset.hazards += list_downtime_hazards(changeset, forecasts, services)
-    changeset.hazards += list_data_hazards(tx, [service], placed)
-    changeset.hazards += iter_backup_hazards(tx, backups)
-    changeset.hazards += iter_standby_hazards([old.spec], [s.spec for s in services])
+    remarks = [
+        *iter_downtime_hazards(tx, rules, services, forecasts),
+        *map(Remark.from_hazard, list_data_hazards(tx, [service], placed)),
+        *iter_backup_hazards(tx, backups),
+        *iter_standby_hazards([old.spec], [s.spec for s in services]),
+    ]
     change = StackChange(
         Kind="service",
         Name=name,
@@ -67,5 +70,5 @@ def _simulate_rollback(
     return ServiceRollbackPlan(
         Changes=[change] if change.Fields else [],
         Warnings=warnings,
-        Hazards=changeset.list_hazards(),
+        Hazards=list_hazards(limit_acceptance(tx, stack, remarks)),
     )
