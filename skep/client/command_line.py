@@ -44,6 +44,8 @@ class CommandParser(argparse.ArgumentParser):
         """Parse the command's arguments. As in docker, flags and positionals may be interleaved."""
         words = expand_abbreviations(self._name, words)
         args, unknown = self.parse_known_args(words)
+        if "-f" in unknown and "compose_file" in args:  # the flag of `docker compose`
+            self.error("unrecognized arguments: -f. Name a compose file with -c")
         if unknown and any(action.nargs == argparse.REMAINDER for action in self._actions):
             # Intermixed parsing does not support REMAINDER arguments.
             self.error(f"unrecognized arguments: {' '.join(unknown)}")

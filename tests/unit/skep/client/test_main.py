@@ -47,6 +47,7 @@ def test_skep_alone_prints_help(capsys: pytest.CaptureFixture[str]) -> None:
         ("help rollut", "Did you mean `skep rollout`?"),
         ("images", "run `docker images`"),
         ("service create", "run `docker service create`"),
+        ("deploy -f shop.yml", "Name a compose file with -c"),
         ("deploy web", "unrecognized arguments: web"),
         ("deploy --stack=", "the name is empty"),
         ("status --strict --watch", "--strict is for the cluster"),
