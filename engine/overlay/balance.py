@@ -7,9 +7,10 @@ from functools import partial
 
 import structlog
 
+from engine.networks.core.nft_batch import delete_table_script
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
-from engine.overlay.core.balance import BalancerTable
+from engine.overlay.core.balance import TABLE, BalancerTable
 from engine.overlay.env import OverlayEnv
 from engine.overlay.namespace import get_network_state, list_overlay_networks
 from engine.overlay.ports.overlay import NftTransaction
@@ -32,8 +33,11 @@ async def rebuild_balancer(env: OverlayEnv, record: SandboxRecord) -> None:
     for network in networks:
         services |= get_network_state(env, network).targets_by_address()
     table = env.state.balancers.setdefault(container_id, BalancerTable())
-    script = table.rebuild(services)
-    await env.nft.run(container_id, env.links.namespace_path(container_id), script)
+    script, path = table.rebuild(services), env.links.namespace_path(container_id)
+    try:
+        await env.nft.run(container_id, path, script)
+    except SkepError:  # the existing table may have other definitions
+        await env.nft.run(container_id, path, f"{delete_table_script(TABLE)}\n{script}")
 
 
 def remove_balancer(env: OverlayEnv, container_id: str) -> None:

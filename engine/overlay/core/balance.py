@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from engine.networks.core.nft_batch import NftBatch, replace_table_script
+from engine.networks.core.nft_batch import INET, NftBatch
 from skep.api.addresses import get_ip_version
 
 TABLE = "skep-vip"
@@ -30,6 +30,7 @@ set virtual{n} {{ type {kind}; }}
 map services{n} {{ type {kind} : verdict; }}
 map slots{n} {{ typeof {proto} daddr . numgen random mod 2 : {proto} daddr; }}
 """
+_SETS = {"virtual": "set", "services": "map", "slots": "map"}
 _CHAINS = """
 chain output {
     type nat hook output priority -110; policy accept;
@@ -62,13 +63,25 @@ class BalancerTable:
         self._chain_sizes: set[tuple[int, int]] = set()
 
     def rebuild(self, services: Services) -> str:
-        """Return the script that replaces the whole table."""
+        """Return the script that creates the table, or replaces all of its rules and elements.
+
+        It keeps the chains. The kernel does not swap their hooks in one step, so a connection could
+        miss both tables' translation, and be refused.
+        """
         self._slots, self._chain_sizes = {}, set()
         declarations = "".join(
             _PER_FAMILY_TEMPLATE.format(n=version, proto=proto, kind=kind)
             for version, (proto, kind) in _FAMILY.items()
         )
-        return replace_table_script(TABLE, declarations + _CHAINS, self.update(services))
+        table = f"{INET} {TABLE}"
+        commands = [
+            f"table {table} {{{declarations}}}",
+            f"flush table {table}",
+            *(f"flush {kind} {table} {name}{n}" for n in _FAMILY for name, kind in _SETS.items()),
+            f"table {table} {{{declarations}{_CHAINS}}}",
+            self.update(services),
+        ]
+        return "\n".join(filter(None, commands))
 
     def update(
         self, services: Services, removed: Iterable[str] = (), weights: Services = _NO_WEIGHTS
