@@ -109,6 +109,21 @@ async def test_giving_up_data_is_not_suggested_while_its_node_restarts(cluster):
     assert "volume release" not in tasks
 
 
+@simulated(managers=1, workers=1)
+async def test_giving_up_data_is_not_suggested_while_its_drained_node_is_off(cluster):
+    await cluster.update_node(cluster["m1"], Availability="pause")
+    _, oracle = await install_shop(cluster)
+    oracle.drained.append(cluster["w1"])
+    await cluster.update_node(cluster["w1"], Availability="drain")
+    await asyncio.sleep(20)
+    cluster["w1"].power_off()
+    await asyncio.sleep(40)
+
+    tasks = str(await cluster.request("GET", "/tasks"))
+    assert "once it is back, use `skep node activate w1`" in tasks
+    assert "volume release" not in tasks
+
+
 @pytest.mark.slow
 @simulated(managers=1, workers=1)
 async def test_database_that_died_with_its_disk_is_not_blamed_on_a_rotation(cluster):

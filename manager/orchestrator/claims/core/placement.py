@@ -208,6 +208,10 @@ def suggest_remedy(state: State, node: Node, claims: Sequence[Claim]) -> str:
     if find_claim_member(state, claims):
         return _suggest_for_member(state, node, claims[0])
     first, names = _suggest_repair(node), " ".join(claim.name for claim in claims)
+    if node.spec.Availability == NodeAvailability.DRAIN and not is_up(node):
+        # A drain precedes maintenance, so the node and its data will probably return.
+        recovery = f"skep node recover {node.display_name} --dry-run"
+        return f"once it is back, {first}; if it is lost, see `{recovery}`"
     volumes = [source for claim in claims for source in claim.volumes]
     if not volumes or any(source.startswith("/") for source in volumes):
         second = f"copy the data to NODE, and use `skep volume set-home {names} NODE`"
