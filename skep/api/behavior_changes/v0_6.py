@@ -115,3 +115,9 @@ ORDERED_UPDATES: Final = _gated(
     "`skep rollout complete`, and fails if the dependency is rolled back",
     affects=services(predicates.may_have_dependencies),
 )
+ONE_ROLLBACK_WARNING: Final = _gated(
+    "`skep status` and alerts, after a stack's deploy has been rolled back",
+    "report `rollout-aborted` or `update-rolled-back` for its services too",
+    "report only `deploy-rolled-back`",
+    affects=no_object,
+)

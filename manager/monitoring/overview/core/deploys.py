@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
+from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.updater import PAUSED_STATES
 from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
 from manager.rollouts.core.waits import describe_wait
@@ -12,7 +13,9 @@ from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.releases import name_deploy
+from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import (
     describe,
     describe_for_user,
@@ -20,11 +23,13 @@ from manager.state.queries.rollouts import (
     is_latest_update,
     is_paused_manually,
 )
+from manager.state.queries.stacks import find_latest
+from skep.api.behavior_changes.v0_6 import ONE_ROLLBACK_WARNING
 from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus
-from skep.api.types.stacks import DeployState, WatchState
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, WatchState
 from skep.process.times import format_whole_seconds, from_api_time
 
 
@@ -32,6 +37,8 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
     """Report a service's rollout or update, if it is in progress or has failed."""
     name, status = service.spec.Name, service.update_status
     subject, rollout = FindingSubject("service", name), view.rollouts.get(service.id)
+    if _is_undone_by_deploy(view, service):
+        return  # the stack's finding has the same cause
     if rollout is not None and is_latest_update(service, rollout):
         if not rollout.is_finished:
             yield _report_rollout(view, service, rollout)
@@ -40,6 +47,22 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
             yield subject.report(Level.WARNING, "rollout-aborted", describe(rollout), command)
     elif status is not None and service.job is None:
         yield from _check_update_status(service, status, now_ns)
+
+
+def _is_undone_by_deploy(view: View, service: Service) -> bool:
+    """Return whether a service's completed rollback is part of its stack's failed deploy."""
+    status, stack = service.update_status, service.spec.Labels.get(NAMESPACE_LABEL)
+    if not (stack and status and status.CompletedAt and has_rollback_status(service)):
+        return False
+    revision = find_latest(view, stack)
+    if revision is None or is_change_disabled(view, ONE_ROLLBACK_WARNING):
+        return False
+    ended_ns = from_api_time(status.CompletedAt)
+    undone = revisions_of(view, service.id)[-2:-1]
+    return any(change.meta.created_ns >= revision.meta.created_ns for change in undone) and (
+        revision.state is DeployState.ROLLING_BACK
+        or (revision.state is DeployState.ROLLED_BACK and ended_ns <= revision.progress_ns)
+    )
 
 
 def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
