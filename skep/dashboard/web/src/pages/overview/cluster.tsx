@@ -81,7 +81,7 @@ function QuorumBadge({ status }: { status: ClusterStatus }) {
   const spare =
     voters.filter((voter) => voter.IsReachable).length - Math.floor(voters.length / 2) - 1;
   if (spare === 0) return <Badge state="no manager to spare" tone="warning" />;
-  return <Badge state={`${formatCount(spare, "manager")} may fail`} tone="good" />;
+  return <Badge state={`${formatCount(spare, "manager")} to spare`} tone="good" />;
 }
 
 export function Certificates({ summary }: { summary: Query<ClusterSummary> }) {
