@@ -17,8 +17,8 @@ While DEPLOYING or PAUSED, a deploy runs through its steps (steps/). Each step h
 Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
 
 Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
-undo the deploy. Only its own crashes (readiness.py, rollouts/core/crashes.py) or a listener on
-loopback (loopback.py) hold or fail it. A group also needs a primary at the end (primaries.py).
+undo the deploy. Only the judge (../releases/) holds or fails it, for its own crashes or its ports.
+A replication group also needs a primary at the end (progress/primaries.py).
 The functions are pure: deploy.py performs a transition's side effects.
 """
 

@@ -11,7 +11,8 @@ import structlog
 from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.stacks.deploy import apply_watch_verdict
 from manager.stacks.progress.failed_tasks import select_watched_tasks
-from manager.stacks.progress.watch import TrafficProblems, judge_watch, with_earlier_errors
+from manager.stacks.progress.requests import TrafficProblems, with_earlier_errors
+from manager.stacks.progress.watch import judge_watch
 from manager.stacks.task_output import read_failed_tasks
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision

@@ -21,7 +21,8 @@ from manager.orchestrator.core.reconcile import reconcile
 from manager.orchestrator.core.started_releases import has_started
 from manager.orchestrator.core.update_state import count_ready_new_tasks, has_begun, is_changing
 from manager.orchestrator.service_views import build_service_view
-from manager.rollouts.core.crashes import judge_crashes
+from manager.releases.policies import WATCH
+from manager.rollouts.core.evidence import judge_service as judge_release
 from manager.rollouts.core.machine import InvalidTransition, RolloutCommand
 from manager.rollouts.core.traffic import side_ids
 from manager.rollouts.core.waits import describe_wait
@@ -189,7 +190,7 @@ def judge_service(cluster: Operator) -> list[object]:
     )
     return [
         assess_tasks(view, revision, service, progress, now_ns),
-        judge_crashes(view, revision, service, now_ns),
+        judge_release(view, revision, service, WATCH, now_ns),
         rollout and (count_tasks(view, rollout, now_ns), describe_wait(view, service, rollout)),
         has_started(view, service),
         *(query(view, service) for query in (count_ready_new_tasks, has_begun, is_changing)),
@@ -208,7 +209,7 @@ def judge_from_all_tasks(cluster: Operator) -> list[object]:
         ),
         mock.patch("manager.rollouts.loop.get_side_key", lambda task, _: task.id),
         mock.patch("manager.rollouts.loop.select_slots", select_all),
-        mock.patch("manager.rollouts.core.crashes.select_slots", select_all),
+        mock.patch("manager.rollouts.core.evidence.select_slots", select_all),
     ):
         return judge_service(cluster)
 

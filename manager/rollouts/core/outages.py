@@ -7,10 +7,9 @@ Most dependencies are undeclared, so every service of the stack counts as one.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from manager.orchestrator.core.database_passwords import is_locked_out
-from manager.rollouts.core.failures import died_with_node
+from manager.orchestrator.core.failures import died_with_node
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
@@ -22,10 +21,7 @@ from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.tasks import TaskState
-from skep.process.times import MINUTE_NS, SECOND_NS
-
-OUTAGE_DETECTION_NS: Final = 15 * SECOND_NS
-"""How long the managers need to notice a lost node, with the default heartbeat."""
+from skep.process.times import MINUTE_NS
 
 
 def find_outage_end_ns(

@@ -5,7 +5,9 @@ A rollout only waits for them here. The stack's deploy fails for them, and abort
 
 from __future__ import annotations
 
-from manager.rollouts.core.crashes import judge_crashes
+from manager.releases.judge import Ruling
+from manager.releases.policies import BESIDE_CANARY
+from manager.rollouts.core.evidence import judge_service
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout
@@ -43,9 +45,9 @@ def find_blocker(view: View | Transaction, rollout: Rollout, now_ns: int) -> str
             if other.id != rollout.id and is_kept_for_inspection(other):
                 return f"service {name}: its rollout has failed"
         elif has_new_tasks(revision, service):
-            verdict = judge_crashes(view, revision, service, now_ns)
-            if problem := verdict.failure or verdict.inconclusive:
-                return f"service {name}: {problem}"
+            judgment = judge_service(view, revision, service, BESIDE_CANARY, now_ns)
+            if judgment.ruling is not Ruling.PASS:
+                return f"service {name}: {judgment.message}"
     return ""
 
 

@@ -9,12 +9,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import get_container_id
+from manager.orchestrator.core.failures import died_with_node, get_error, has_exited_since
 from manager.orchestrator.core.restart import is_finished
 from manager.rollouts.analysis.core.smoke import find_failed_smoke_task
-from manager.rollouts.core.failures import died_with_node
 from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
 from manager.stacks.core.service_progress import ServiceProgress
-from manager.stacks.progress.watch import TrafficProblems
+from manager.stacks.progress.requests import TrafficProblems
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -31,13 +31,11 @@ from skep.api.types.stacks import DeployState, FailedTask, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 
-_MAX_ERRORS: Final = 3
-
-_EXITED_STATES: Final = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 MAX_TASKS: Final = 5
 """Maximum number of tasks recorded for a failed deploy, and again for a failed rollback."""
 
 _MAX_TASKS_PER_SERVICE: Final = 2
+_MAX_ERRORS: Final = 3
 _FAILING_SERVICE_STATES: Final = (ServiceState.FAILED, ServiceState.CRASHING)
 _FAILED_DEPLOY_STATES: Final = (DeployState.ROLLING_BACK, DeployState.ROLLBACK_FAILED)
 
@@ -48,18 +46,10 @@ def list_failures(
     """Return the tasks that exited unexpectedly during the deploy, newest first."""
     failures = [
         task
-        for task in select_tasks(view, service.id, _has_exited_since, revision.meta.created_ns)
+        for task in select_tasks(view, service.id, has_exited_since, revision.meta.created_ns)
         if not died_with_node(task) or (service.job and is_finished(task, task.ended_ns))
     ]
     return sorted(failures, key=lambda task: -task.ended_ns)
-
-
-def _has_exited_since(task: Task, since_ns: int) -> bool:
-    return (
-        task.status.State in _EXITED_STATES
-        and task.ended_ns >= since_ns
-        and not (task.status.State is TaskState.COMPLETE and is_finished(task, task.ended_ns))
-    )
 
 
 def describe_errors(view: View | Transaction, failures: list[Task]) -> tuple[str, ...]:
@@ -79,13 +69,6 @@ def _describe_task(view: View | Transaction, task: Task) -> str:
     if TaskReason.DISK_FULL in task.reasons and not get_container_id(task):
         return f"{task.name} on {get_node_name(view, task.node_id)}"
     return task.name
-
-
-def get_error(task: Task) -> str:
-    """Return the reason that a task ended."""
-    if task.status.State is TaskState.COMPLETE:
-        return "the container exited with 0"
-    return task.status.Err or task.status.Message or task.status.State.value
 
 
 class TaskOutput(Struct, frozen=True):

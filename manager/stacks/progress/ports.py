@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from msgspec import Struct
-
 from manager.dispatcher.core.port_moves import find_former_ports
-from manager.orchestrator.core.crash_loops import summarize_error
 from manager.orchestrator.core.dirty import is_dirty
-from manager.orchestrator.core.draft import get_slot_key
+from manager.releases.evidence import PortFault
 from manager.stacks.rules import read_revision_rules, read_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -28,7 +25,6 @@ from skep.api.readiness import describe_fault, is_web_server, list_client_ports
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.readiness import PortReport, PortState, ReadinessReport
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
-from skep.api.types.tasks import TaskState
 from skep.api.wire_version import supported_version
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -58,31 +54,6 @@ def find_readiness_failure(
         if not is_dirty(service, task, view.nodes.get(task.node_id)):
             return fault
     return ""
-
-
-def list_new_crashes(
-    view: View | Transaction, revision: StackRevision, service: Service, failures: Sequence[Task]
-) -> list[Task]:
-    """Return the deploy's own tasks that have run and crashed, unless the old tasks did so too."""
-    if service.job is not None or revision.state is DeployState.ROLLING_BACK:
-        return []
-    if not failures or not read_revision_rules(view, revision).judges_new_crashes:
-        return []
-    known_errors = revision.known_failures.get(service.spec.Name, ())
-    return [
-        task
-        for task in failures
-        if task.status.State is TaskState.FAILED
-        and task.running_ns >= revision.meta.created_ns
-        and task.spec == service.spec.TaskTemplate
-        and summarize_error(task) not in known_errors
-    ]
-
-
-def get_probation_ns(task: Task, crashes: Sequence[Task]) -> int:
-    """Return how long a task must run to outlast the crashed tasks of its slot, up to a minute."""
-    runs_ns = (t.ended_ns - t.running_ns for t in crashes if get_slot_key(t) == get_slot_key(task))
-    return min(max(runs_ns, default=0), MINUTE_NS)
 
 
 def get_report_deadline_ns(service: Service, task: Task) -> int:
@@ -150,23 +121,17 @@ def _list_judged_ports(service: Service) -> list[int]:
     return list_client_ports(spec.Labels, list_ports(spec)) if is_judged else []
 
 
-class LoopbackFault(Struct, frozen=True):
-    """The fault of an unreachable task. It fails the deploy at `due_ns`; if 0, at the deadline."""
-
-    message: str
-    due_ns: int
-
-
-def find_loopback_fault(
+def list_port_faults(
     view: View | Transaction, revision: StackRevision, service: Service
-) -> LoopbackFault | None:
-    """Return the fault of a deploy's own task that has a port on loopback, and no open port."""
+) -> list[PortFault]:
+    """Return the faults of a deploy's own tasks that have a port on loopback, and no open port."""
     rules, is_asked = read_revision_rules(view, revision), READINESS.is_set(service.spec.Labels)
     is_strict = rules.requires_answers or is_asked
     # An existing service may work behind a proxy, and publish only a debugger's port.
     is_existing = not is_strict and service.spec.Name in revision.baseline.services
     if is_existing or not (is_asked or rules.fails_unreachable_services):
-        return None
+        return []
+    faults = []
     for task, port, fault in iter_port_faults(view, service, _listens_only_on_loopback):
         report = task.status.Readiness
         if (
@@ -176,11 +141,10 @@ def find_loopback_fault(
             and task.spec == service.spec.TaskTemplate
         ):
             due_ns = task.running_ns + report.StartupSeconds * SECOND_NS + _GRACE_NS
-            return LoopbackFault(
-                f"it {fault}, or set {READINESS}=off",
-                due_ns if is_strict and not _may_be_initializing(task, report) else 0,
-            )
-    return None
+            due_ns = due_ns if is_strict and not _may_be_initializing(task, report) else 0
+            message = f"it {fault}, or set {READINESS}=off"
+            faults.append(PortFault(message=message, is_proven=True, due_ns=due_ns))
+    return faults
 
 
 def _listens_only_on_loopback(task: Task) -> bool:

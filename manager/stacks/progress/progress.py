@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
+from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.immediate import has_rollback_status
-from manager.rollouts.core.crashes import judge_crashes
+from manager.releases.judge import Judgment, Ruling
+from manager.releases.policies import BESIDE_CANARY, DEPLOY, Symptom
+from manager.rollouts.core.evidence import judge_service
 from manager.rollouts.core.release import has_new_tasks
 from manager.rollouts.core.waits import describe_with_wait
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.first_starts import list_spared_services
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.service_progress import ServiceProgress
-from manager.stacks.progress.crash_loops import find_new_crash_loop, is_any_unavailable
 from manager.stacks.progress.failed_tasks import describe_errors, list_failures
-from manager.stacks.progress.ports import find_loopback_fault, list_new_crashes
+from manager.stacks.progress.ports import list_port_faults
 from manager.stacks.progress.restores import AwaitedDump, find_awaited_dump, list_awaited_dumps
-from manager.stacks.progress.task_progress import assess_tasks, has_stopping_tasks
+from manager.stacks.progress.task_progress import assess_tasks, has_stopping_tasks, judge_probation
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -28,6 +30,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.queries.rollouts import active_rollout, awaits_dependency, is_halted
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
+from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS
 
@@ -39,10 +42,9 @@ def assess_services(
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
         return [*services, *_iter_stopping_services(view, revision, now_ns)]
-    services = [_check_loopback(view, revision, s, now_ns) for s in services]
+    services = [_judge_deploy(view, revision, s, services, now_ns) for s in services]
     if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
         services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
-    services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
     if revision.judges_release and any(active_rollout(view, s.id) for s in services):
         services = [_judge_beside_rollout(view, revision, s, now_ns) for s in services]
     return services
@@ -90,7 +92,7 @@ def _assess_service(
     if is_changed and (verdict := _assess_later_change(view, revision, service)):
         errors = describe_errors(view, list_failures(view, revision, service))
         return replace(progress, state=verdict[0], message=verdict[1], errors=errors)
-    if watched.id in revision.ready_ids and not _has_relapsed(view, revision, service):
+    if watched.id in revision.ready_ids and not _is_on_probation(view, revision, service, now_ns):
         return progress
     rollout = view.rollouts.get(service.id)
     if rollout is not None:
@@ -105,57 +107,63 @@ def _assess_service(
     return assess_tasks(view, revision, service, progress, now_ns)
 
 
-def _has_relapsed(view: View | Transaction, revision: StackRevision, service: Service) -> bool:
-    """Return whether a ready service must be assessed again. A rollout judges crashes itself."""
-    crashes = list_new_crashes(view, revision, service, list_failures(view, revision, service))
-    # Each relapse restarts the deadline, so their number is limited.
-    return any(
-        t.ended_ns >= revision.progress_ns and t.attempt < MAX_CRASHES for t in crashes
-    ) and not any(active_rollout(view, watched.id) for watched in revision.watched)
+def _is_on_probation(
+    view: View | Transaction, revision: StackRevision, service: Service, now_ns: int
+) -> bool:
+    """Return whether a ready service has crashed, and must be assessed again.
 
-
-def _check_loopback(
-    view: View | Transaction, revision: StackRevision, progress: ServiceProgress, now_ns: int
-) -> ServiceProgress:
-    """Hold and then fail a service that listens only on loopback, even if it was ready earlier."""
-    if progress.state not in (ServiceState.READY, ServiceState.STARTING):
-        return progress
-    fault = find_loopback_fault(view, revision, view.services.require(progress.id))
-    if fault is None:
-        return progress
-    return replace(
-        progress,
-        state=ServiceState.FAILED if 0 < fault.due_ns <= now_ns else ServiceState.STARTING,
-        message=sanitize_line(fault.message),
-        wake_ns=min(filter(None, (progress.wake_ns, fault.due_ns)), default=0),
+    Each time restarts the deadline, so their number is limited. A rollout has its own policy.
+    """
+    crashes = judge_probation(view, revision, service, now_ns).failure
+    return (
+        crashes is not None
+        and crashes.last_ns >= revision.progress_ns
+        and crashes.count <= MAX_CRASHES
+        and not any(active_rollout(view, watched.id) for watched in revision.watched)
     )
 
 
-def _check_crash_loop(
+def _judge_deploy(
     view: View | Transaction,
     revision: StackRevision,
     progress: ServiceProgress,
-    services: list[ServiceProgress],
+    services: Sequence[ServiceProgress],
     now_ns: int,
 ) -> ServiceProgress:
-    """Mark a service in a slow crash loop as failed, even if it was ready earlier."""
+    """Judge a service by its ports and its crash loops, even if it was ready earlier."""
     if progress.state not in (ServiceState.READY, ServiceState.STARTING):
         return progress
     service = view.services.require(progress.id)
-    crashes = find_new_crash_loop(view, revision, service, now_ns)
-    if crashes is None:
-        return progress
-    # Hold off while a possible dependency is still starting or has only just become ready.
-    others = [s for s in services if s is not progress and s.id not in revision.ready_ids]
-    if any(s.state is ServiceState.READY for s in others) or is_any_unavailable(
-        view, (s.id for s in others if s.state is ServiceState.STARTING)
+    policy, ports = DEPLOY.without(Symptom.PROBATION), list_port_faults(view, revision, service)
+    judgment = judge_service(view, revision, service, policy, now_ns, ports=ports)
+    if judgment.symptom is Symptom.SLOW_LOOP and _may_lack_dependency(
+        view, revision, service, services
     ):
-        return progress
-    return replace(
-        progress,
-        state=ServiceState.FAILED,
-        message=f"its tasks keep failing: {crashes.error}",
-        errors=describe_errors(view, list_failures(view, revision, service)),
+        policy = policy.without(Symptom.SLOW_LOOP)
+        judgment = judge_service(view, revision, service, policy, now_ns, ports=ports)
+    if judgment.ruling is Ruling.HOLD:
+        wake_ns = min(filter(None, (progress.wake_ns, judgment.until_ns)), default=0)
+        return replace(
+            progress, state=ServiceState.STARTING, message=judgment.message, wake_ns=wake_ns
+        )
+    return _apply_failure(view, revision, service, progress, judgment)
+
+
+def _may_lack_dependency(
+    view: View | Transaction,
+    revision: StackRevision,
+    service: Service,
+    services: Sequence[ServiceProgress],
+) -> bool:
+    """Return whether a possible dependency is still starting, or has only just become ready."""
+    others = [s for s in services if s.id != service.id and s.id not in revision.ready_ids]
+    if find_wait(view, service).reason or any(s.state is ServiceState.READY for s in others):
+        return True
+    starting = (view.services.get(s.id) for s in others if s.state is ServiceState.STARTING)
+    return any(
+        other.job is not None
+        or all(t.status.State is not TaskState.RUNNING for t in view.tasks.by(service=other.id))
+        for other in filter(None, starting)
     )
 
 
@@ -168,14 +176,24 @@ def _judge_beside_rollout(
     service = view.services.require(progress.id)
     if active_rollout(view, service.id) or not has_new_tasks(revision, service):
         return progress
-    verdict = judge_crashes(view, revision, service, now_ns)
-    if verdict.failure:
-        errors = describe_errors(view, list_failures(view, revision, service))
-        return replace(progress, state=ServiceState.FAILED, message=verdict.failure, errors=errors)
-    if verdict.inconclusive:
-        message = f"holds the rollout back: {verdict.inconclusive}"
+    judgment = judge_service(view, revision, service, BESIDE_CANARY, now_ns)
+    if judgment.ruling is Ruling.HOLD:
+        message = f"holds the rollout back: {judgment.message}"
         return replace(progress, message=message, wake_ns=now_ns + SECOND_NS)
-    return progress
+    return _apply_failure(view, revision, service, progress, judgment)
+
+
+def _apply_failure(
+    view: View | Transaction,
+    revision: StackRevision,
+    service: Service,
+    progress: ServiceProgress,
+    judgment: Judgment,
+) -> ServiceProgress:
+    if judgment.ruling is not Ruling.FAIL:
+        return progress
+    errors = describe_errors(view, list_failures(view, revision, service))
+    return replace(progress, state=ServiceState.FAILED, message=judgment.message, errors=errors)
 
 
 def _assess_later_change(

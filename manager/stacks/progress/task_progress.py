@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.crash_loops import MAX_CRASHES
 from manager.orchestrator.core.database_passwords import lacks_password
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
+from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.exclusive_jobs import (
     describe_earlier_attempt,
     explain_unknown_outcome,
@@ -22,16 +23,18 @@ from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
 from manager.orchestrator.groups.core.group import read_group
 from manager.orchestrator.groups.core.scaling import is_shrinking
+from manager.releases.judge import Judgment, Ruling
+from manager.releases.policies import DEPLOY, START, Symptom
+from manager.rollouts.core.evidence import judge_service
 from manager.stacks.core.service_progress import ServiceProgress
-from manager.stacks.progress.failed_tasks import describe_errors, get_error, list_failures
+from manager.stacks.progress.failed_tasks import describe_errors, list_failures
 from manager.stacks.progress.job_slots import get_progress_ns, sample_job_slots
 from manager.stacks.progress.ports import (
     find_readiness_failure,
-    get_probation_ns,
     get_report_deadline_ns,
-    list_new_crashes,
 )
 from manager.stacks.progress.primaries import explain_missing_primary, needs_only_primary
+from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -76,32 +79,34 @@ def assess_tasks(
     if needs_only_primary(view, revision, service):
         return _await_primary(view, service, progress)
     candidates, omitted_count = sample_job_slots(view, service)
-    slots = group_slots(view, service, now_ns, candidates).values()
-    tasks = [task for slot in slots for task in slot if not is_outdated(view, service, task)]
-    up_to_date = [
-        slot[-1] for slot in slots if not any(is_outdated(view, service, t) for t in slot)
+    slots = group_slots(view, service, now_ns, candidates)
+    tasks = [
+        task for slot in slots.values() for task in slot if not is_outdated(view, service, task)
     ]
-    failures = [t for t in list_failures(view, revision, service) if _is_current(view, service, t)]
+    up_to_date = [
+        slot[-1] for slot in slots.values() if not any(is_outdated(view, service, t) for t in slot)
+    ]
+    is_current = partial(_is_current, view, service)
+    failures = [*filter(is_current, list_failures(view, revision, service))]
+    judgment = judge_service(view, revision, service, START, now_ns, is_judged=is_current)
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
-    started = [task for task in up_to_date if _has_succeeded(view, task, revision, now_ns)]
+    needed = [task for task in up_to_date if get_slot_key(task) not in judgment.tolerated]
+    started = [task for task in needed if _has_succeeded(view, task, revision, now_ns)]
     refusal = _find_refused_password(tasks, revision)
     if fault := refusal or find_readiness_failure(view, revision, service, [*failures, *tasks]):
         errors = describe_errors(view, failures)
         return replace(
             progress, state=ServiceState.FAILED, message=sanitize_line(fault), errors=errors
         )
-    crashes = list_new_crashes(view, revision, service, failures)
-    monitor_ends_ns = [
-        get_ready_ns(task) + get_probation_ns(task, crashes) + policy.monitor_ns
-        for task in started
-        if not task.ended_ns
-    ]
+    monitor_ends_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
+    monitor_ends_ns.append(judge_probation(view, revision, service, now_ns).until_ns)
     if revision.state is not DeployState.ROLLING_BACK:
         monitor_ends_ns += [get_report_deadline_ns(service, t) for t in started if not t.ended_ns]
     is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
     group_wait = _explain_group_wait(view, service, now_ns)
     started_count = len(started) + omitted_count
-    if started_count >= wanted and not (is_in_monitor_period or is_updating(service) or group_wait):
+    has_started = started_count + len(judgment.tolerated & slots.keys()) >= wanted
+    if has_started and not (is_in_monitor_period or is_updating(service) or group_wait):
         return _await_primary(view, service, progress)
     progress_times_ns = filter(None, map(get_progress_ns, started))
     grace_ns = max(policy.monitor_ns, policy.delay_ns)
@@ -112,7 +117,7 @@ def assess_tasks(
     ]
     state, message = (
         _assess_attempts(view, service)
-        or _find_blocker(view, revision, service, failures, pending, now_ns)
+        or _find_blocker(view, service, judgment, pending, now_ns)
         or (
             ServiceState.STARTING,
             _describe_startup(
@@ -132,6 +137,16 @@ def assess_tasks(
         wake_ns=min((time_ns for time_ns in wake_times_ns if time_ns > now_ns), default=0),
         errors=describe_errors(view, failures),
     )
+
+
+def judge_probation(
+    view: View | Transaction, revision: StackRevision, service: Service, now_ns: int
+) -> Judgment:
+    """Judge whether the replacements of a deploy's crashed tasks have run for long enough."""
+    is_judged = service.job is None and revision.state is not DeployState.ROLLING_BACK
+    if not is_judged or not read_revision_rules(view, revision).judges_new_crashes:
+        return Judgment()
+    return judge_service(view, revision, service, DEPLOY.without(Symptom.SLOW_LOOP), now_ns)
 
 
 def _await_primary(
@@ -163,26 +178,20 @@ def _assess_attempts(view: View | Transaction, service: Service) -> tuple[Servic
 
 def _find_blocker(
     view: View | Transaction,
-    revision: StackRevision,
     service: Service,
-    failures: list[Task],
+    judgment: Judgment,
     pending: Task | None,
     now_ns: int,
 ) -> tuple[ServiceState, str] | None:
     """Return the state and reason if a service's tasks are failing or blocked, else None."""
     if service.job is None and service.update_status and is_update_paused(service):
         return ServiceState.FAILED, service.update_status.Message
-    for task in failures:
-        if is_finished(task, now_ns):
-            return ServiceState.FAILED, f"a task failed: {get_error(task)}"
+    if judgment.symptom is Symptom.NO_RESTART:
+        return ServiceState.FAILED, judgment.message
     if pending is not None and now_ns >= pending.meta.updated_ns + SCHEDULING_TIMEOUT_NS:
         return ServiceState.FAILED, pending.status.Err
-    for task in failures:
-        earlier = task.attempt if service.job is not None else task.consecutive_early_exits
-        # Ignore crashes from before another service last became ready, since they may have been
-        # caused by that service being unavailable.
-        if earlier + 1 >= MAX_CRASHES and task.ended_ns > revision.progress_ns:
-            return ServiceState.CRASHING, f"its tasks keep failing: {get_error(task)}"
+    if judgment.ruling is Ruling.FAIL:  # the deploy fails once no other service is starting
+        return ServiceState.CRASHING, judgment.message
     if dependencies := find_wait(view, service).reason:
         return ServiceState.WAITING, f"waits for {dependencies}"
     return None

@@ -11,47 +11,34 @@ author's entitlements, so its rollback is that of a failed deploy (../watch.py).
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Iterator, Mapping
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.orchestrator.core.updater import has_unfinished_update
-from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
-from manager.rollouts.core.changes import split_canary_and_stable
-from manager.rollouts.core.crashes import DOUBT_NS, judge_crashes, list_ongoing_errors
-from manager.rollouts.core.machine import Verdict
-from manager.rollouts.core.outages import (
-    OUTAGE_DETECTION_NS,
-    find_disruption_end_ns,
-    find_outage_end_ns,
-)
+from manager.releases.judge import DOUBT_NS, OUTAGE_DETECTION_NS, Judgment, Ruling
+from manager.releases.policies import WATCH
+from manager.rollouts.core.evidence import judge_service, list_ongoing_errors
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.hotfix import list_written_services
 from manager.stacks.core.members import take_snapshot, with_network_names
+from manager.stacks.progress.requests import TrafficProblems, collect_errors, find_ongoing_errors
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.rollout import FULL_SHARE, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.stacks import list_services
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
-from skep.api.types.overview import FindingLevel
 from skep.api.types.stacks import WatchState
 from skep.api.types.tasks import TaskSpec
-from skep.process.times import MINUTE_NS, SECOND_NS
-
-TrafficProblems: TypeAlias = Mapping[str, Sequence[TrafficProblem]]
-"""The leader's current findings about traffic, by service id."""
+from skep.process.times import MINUTE_NS
 
 _MAX_DELAY_NS: Final = DOUBT_NS + MINUTE_NS
 """A verdict that comes later than this after the period's end would surprise the operators."""
-
-_START_TOLERANCE_NS: Final = 5 * SECOND_NS
-"""A problem's start is an estimate, which may precede a deploy whose first task fails at once."""
 
 
 class WatchVerdict(Struct, frozen=True):
@@ -129,11 +116,11 @@ def judge_watch(
     has_doubt = now_ns < leader_since_ns + 2 * OUTAGE_DETECTION_NS
     judged = {name: service for name, service in services.items() if _is_judged(revision, service)}
     for name, service in judged.items():
-        for verdict in _iter_verdicts(view, revision, service, problems, now_ns):
-            if verdict.failure:
-                reason = f"service {name}: {verdict.failure}"
-                return WatchVerdict(WatchState.FAILED, reason, service.id)
-            has_doubt = has_doubt or bool(verdict.inconclusive)
+        judgment = _judge(view, revision, service, problems, now_ns)
+        if judgment.ruling is Ruling.FAIL:
+            reason = f"service {name}: {judgment.message}"
+            return WatchVerdict(WatchState.FAILED, reason, service.id)
+        has_doubt = has_doubt or judgment.ruling is Ruling.HOLD
     if now_ns < watch.ends_ns + (DOUBT_NS if has_doubt else 0):
         return WatchVerdict(WatchState.WATCHING)
     for name, service in judged.items():
@@ -141,33 +128,6 @@ def judge_watch(
             reason = f"service {name} is failing, perhaps not because of this release"
             return WatchVerdict(WatchState.CANCELLED, f"{reason}: {problem.message}")
     return WatchVerdict(WatchState.PASSED)
-
-
-def find_ongoing_errors(
-    problems: TrafficProblems, service: Service, now_ns: int
-) -> TrafficProblem | None:
-    """Return the problem of a service whose requests still fail or hang."""
-    errors = (p for p in problems.get(service.id, ()) if p.level is FindingLevel.ERROR)
-    return next((problem for problem in errors if is_ongoing(problem, now_ns)), None)
-
-
-def was_failing_earlier(revision: StackRevision, service: Service, problem: TrafficProblem) -> bool:
-    """Return whether this or an earlier leader saw a service's requests fail before a deploy."""
-    is_known = ERROR_RATE in revision.known_failures.get(service.spec.Name, ())
-    return is_known or _began_earlier(problem, revision)
-
-
-def with_earlier_errors(
-    view: View | Transaction, revision: StackRevision, problems: TrafficProblems
-) -> StackRevision:
-    """Record the error rates that rose before a deploy began, which a later leader cannot know."""
-    known = revision.known_failures
-    for service in list_services(view, revision.stack) if problems else ():
-        name, problem = service.spec.Name, _find_errors(problems, service)
-        is_earlier = problem is not None and _began_earlier(problem, revision)
-        if is_earlier and ERROR_RATE not in known.get(name, ()):
-            known = known | {name: [*known.get(name, ()), ERROR_RATE]}
-    return revision if known is revision.known_failures else replace(revision, known_failures=known)
 
 
 def end_watch(
@@ -195,16 +155,18 @@ def _iter_other_changes(
             yield f"another command updated service {name}"
 
 
-def _iter_verdicts(
+def _judge(
     view: View | Transaction,
     revision: StackRevision,
     service: Service,
     problems: TrafficProblems,
     now_ns: int,
-) -> Iterator[Verdict]:
-    yield judge_crashes(view, revision, service, now_ns, _list_judged_specs(view, service))
-    if problem := _find_errors(problems, service):
-        yield _judge_errors(view, revision, service, problem, now_ns)
+) -> Judgment:
+    specs = _list_judged_specs(view, service)
+    errors = collect_errors(view, revision, service, problems, now_ns)
+    return judge_service(
+        view, revision, service, WATCH, now_ns, is_judged=lambda t: t.spec in specs, errors=errors
+    )
 
 
 def _is_judged(revision: StackRevision, service: Service) -> bool:
@@ -222,68 +184,3 @@ def _list_judged_specs(view: View | Transaction, service: Service) -> list[TaskS
     previous = service.previous_spec if has_unfinished_update(service) else None
     specs = filter(None, (service.spec, previous))
     return [spec.TaskTemplate for spec in specs if is_same_release(spec, service.spec)]
-
-
-def _began_with_canary(view: View | Transaction, service: Service, problem: TrafficProblem) -> bool:
-    """Return whether errors point to a rotation's canary. A rollback would spread its value."""
-    rollout, task = active_rollout(view, service.id), view.tasks.get(problem.task_id)
-    return (
-        rollout is not None
-        and task is not None
-        and rollout.share < FULL_SHARE
-        and problem.started_ns >= rollout.attempt_started_ns
-        and bool(split_canary_and_stable(view, service, [task])[0])
-    )
-
-
-def _judge_errors(
-    view: View | Transaction,
-    revision: StackRevision,
-    service: Service,
-    problem: TrafficProblem,
-    now_ns: int,
-) -> Verdict:
-    """Blame the release for errors that began after its start, and outlast every outage."""
-    if was_failing_earlier(revision, service, problem):
-        # A rollback would return to a failing release.
-        return Verdict(inconclusive=problem.message if is_ongoing(problem, now_ns) else "")
-    # A rollout aborts a canary that fails more than the old tasks. If it does not, both sides fail.
-    if now_ns < problem.started_ns + DOUBT_NS and _began_with_canary(view, service, problem):
-        return Verdict(inconclusive=problem.message)
-    rollout = view.rollouts.get(service.id)
-    since_ns = max(
-        problem.started_ns,
-        problem.recovered_ns if _is_before_deploy(problem.started_ns, revision) else 0,
-        rollout.since_ns if rollout and rollout.state is RolloutState.ABORTED else 0,
-        find_outage_end_ns(view, revision, service, now_ns),
-        find_disruption_end_ns(view, revision, service, now_ns),
-    )
-    # A problem outlasts its errors, and a release that has recovered needs no rollback.
-    if problem.last_ns >= since_ns + OUTAGE_DETECTION_NS and is_ongoing(problem, now_ns):
-        return Verdict(failure=problem.message)
-    return Verdict(inconclusive=problem.message)
-
-
-def _began_earlier(problem: TrafficProblem, revision: StackRevision) -> bool:
-    """Return whether requests were failing when the deploy began."""
-    return _is_before_deploy(max(problem.started_ns, problem.recovered_ns), revision)
-
-
-def _is_before_deploy(time_ns: int, revision: StackRevision) -> bool:
-    return time_ns < revision.meta.created_ns - _START_TOLERANCE_NS
-
-
-def is_ongoing(problem: TrafficProblem, now_ns: int) -> bool:
-    """Return whether a problem has affected requests just now."""
-    return problem.last_ns >= now_ns - OUTAGE_DETECTION_NS
-
-
-def _find_errors(problems: TrafficProblems, service: Service) -> TrafficProblem | None:
-    return next(
-        (
-            problem
-            for problem in problems.get(service.id, ())
-            if problem.reason == ERROR_RATE and problem.level is FindingLevel.ERROR
-        ),
-        None,
-    )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.orchestrator.core.dependencies import find_service, meets_condition
-from manager.rollouts.core.failures import died_with_node, find_failed_tasks
+from manager.orchestrator.core.failures import died_with_node, find_failed_tasks
 from manager.rollouts.core.machine import Verdict, needs_smoke_test
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -93,12 +93,12 @@ def find_failed_smoke_task(view: View, service_id: str, since_ns: int) -> Task |
     if job is None or rollout.smoke.attempt_started_ns < since_ns:
         return None
     tasks = [t for t in view.tasks.by(service=job.id) if t.job_iteration == rollout.smoke.iteration]
-    return next(iter(find_failed_tasks(tasks, 0)), None)
+    return next(iter(find_failed_tasks(tasks)), None)
 
 
 def _evaluate_job_run(view: View | Transaction, service: Service, iteration: int) -> Verdict | None:
     tasks = [task for task in view.tasks.by(service=service.id) if task.job_iteration == iteration]
-    failed_task = next(iter(find_failed_tasks(tasks, 0)), None)
+    failed_task = next(iter(find_failed_tasks(tasks)), None)
     if failed_task is not None:
         reason = failed_task.status.Err or failed_task.status.Message
         return Verdict(failure=f"smoke test {failed_task.name} failed: {reason}")

@@ -168,6 +168,17 @@ def test_max_failure_ratio_tolerates_a_crashing_slot(shop: Shop) -> None:
     assert shop.settle() is DeployState.DEPLOYED
 
 
+@pytest.mark.parametrize(("ratio", "state"), [(0.25, "paused"), (0.2, "rolled_back")])
+def test_max_failure_ratio_tolerates_a_crash_loop(shop: Shop, ratio: float, state: str) -> None:
+    start_canary(shop, mode=replicas(4), update=UpdateConfig(Parallelism=0, MaxFailureRatio=ratio))
+
+    for _ in range(4):
+        shop.crash("worker")
+        shop.wait(25)
+
+    assert shop.revision.State == state
+
+
 def test_crashes_count_without_a_task_history_and_after_a_change_of_leader(shop: Shop) -> None:
     def keep_no_history(tx: Transaction) -> None:
         (cluster,) = tx.clusters

@@ -15,11 +15,11 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.overview import Finding
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState
-from skep.api.types.tasks import TaskState
+from skep.api.types.tasks import RestartPolicy, TaskState
 from skep.process.times import SECOND_NS
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
-from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
+from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
 SLOW = "slow"
 ONE = replicas(1)
@@ -184,3 +184,19 @@ def test_crash_within_the_delay_fails_an_update_from_level_0_6(shop: Shop, mode,
     shop.wait(60)
 
     assert shop.get("worker").update_status.State == state
+
+
+@pytest.mark.parametrize("restart", [None, RestartPolicy(Condition="none")])
+@pytest.mark.parametrize(("ratio", "state"), [(0.34, "deployed"), (0.3, "rolled_back")])
+def test_max_failure_ratio_tolerates_a_slot_that_never_starts(shop: Shop, restart, ratio, state):
+    shop.agents["w2"].has_full_disk = True
+    update = UpdateConfig(MaxFailureRatio=ratio)
+
+    assert shop.deploy(stack(service("web", mode=GLOBAL, update=update, restart=restart))) == state
+
+
+def test_no_ratio_tolerates_a_service_that_never_starts(shop: Shop) -> None:
+    web = service("web", BROKEN, update=UpdateConfig(MaxFailureRatio=1))
+
+    assert shop.deploy(stack(web)) is DeployState.ROLLED_BACK
+    assert "its tasks keep failing" in shop.revision.Reason
