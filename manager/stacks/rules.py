@@ -22,7 +22,7 @@ from manager.upgrades.core.features import (
     find_missing_feature,
     get_schema,
 )
-from skep.api.behavior_changes import v0_4, v0_5
+from skep.api.behavior_changes import v0_4, v0_5, v0_6
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.table.services import BUILT_FILES
@@ -82,6 +82,7 @@ class StackRules:
     judges_new_crashes = _by_defaults_or_level(v0_5.CRASHES_DURING_DEPLOYS)
     requires_answers = _by_defaults(v0_5.READINESS_REQUESTS)
     fails_unreachable_services = _by_defaults_or_level(v0_5.UNREACHABLE_NEW_SERVICES)
+    requires_ports = _by_defaults(v0_6.UNREACHABLE_PORTS)
     reports_unchanged_outages = _by_defaults(v0_5.UNCHANGED_OUTAGES)
     numbers_rollouts_by_stack = _by_defaults(v0_5.STACK_REVISION_NUMBERS)
 

@@ -58,7 +58,9 @@ def describe_fault(report: ReadinessReport, number: int) -> str:
     name = "its port" if number == ANY_PORT else f"port {number}"
     match port.State:
         case PortState.LOOPBACK | PortState.SOME_ADDRESSES:
-            return f"listens on {port.Address} only: bind it to 0.0.0.0"
+            is_own_ipv4 = port.State.is_open and not port.Address.startswith("[")
+            hint = " (if it binds to its host name, set HOSTNAME=0.0.0.0)" if is_own_ipv4 else ""
+            return f"listens on {port.Address} only: bind it to 0.0.0.0{hint}"
         case PortState.SILENT:
             return f"accepts connections on {name}, but does not answer GET /"
         case PortState.NOT_HTTP:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from manager.dispatcher.core.port_moves import find_former_ports
@@ -21,7 +21,7 @@ from skep.api.databases import is_database_server
 from skep.api.first_starts import FIRST_START_LABEL
 from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
-from skep.api.readiness import describe_fault, is_web_server, list_client_ports
+from skep.api.readiness import describe_fault, is_web_server, list_client_ports, list_routed_ports
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.readiness import PortReport, PortState, ReadinessReport
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
@@ -31,6 +31,9 @@ from skep.process.times import MINUTE_NS, SECOND_NS
 _REPORTING_WIRE_VERSION: Final = 4
 _FIRST_REPORT_TIMEOUT_NS: Final = 2 * SECOND_NS
 _GRACE_NS: Final = MINUTE_NS
+_WRONG_ADDRESSES: Final = (PortState.LOOPBACK, PortState.SOME_ADDRESSES)
+_DEBUGGER_PORTS: Final = frozenset({2345, 5005, 5678, 9003, 9229})
+"""The usual ports of Delve, Java's debugger, debugpy, Xdebug and Node's inspector."""
 
 
 def find_readiness_failure(
@@ -62,30 +65,63 @@ def get_report_deadline_ns(service: Service, task: Task) -> int:
     return task.running_ns + _FIRST_REPORT_TIMEOUT_NS if is_awaited else 0
 
 
-def iter_port_faults(
-    view: View | Transaction, service: Service, is_suspect: Callable[[Task], bool] | None = None
-) -> Iterator[tuple[Task, PortReport, str]]:
-    """Yield each task that gets traffic and has a fault, with the port and a description.
+def list_port_faults(
+    view: View | Transaction, revision: StackRevision, service: Service
+) -> list[PortFault]:
+    """Return the faults of a deploy's own tasks that clients cannot reach, proven faults first.
 
-    is_suspect:  selects the tasks to check; by default, all.
+    A node fails a task only against a baseline. These faults need none, as in a first deploy.
     """
-    ports = _list_judged_ports(service)
-    if not ports:
+    rules, is_asked = read_revision_rules(view, revision), READINESS.is_set(service.spec.Labels)
+    is_strict = rules.requires_answers or is_asked
+    is_new = service.spec.Name not in revision.baseline.services
+    # An existing service may work behind a proxy, and publish only a debugger's port.
+    if not (is_strict or is_new) or not (is_asked or rules.fails_unreachable_services):
+        return []
+    tasks = [
+        task
+        for task in select_tasks(view, service.id, _has_fault)
+        if task.meta.created_ns >= revision.meta.created_ns
+        and task.spec == service.spec.TaskTemplate
+    ]
+    routed, proven, awaited = list_routed_ports(service.spec.Labels), [], []
+    start_s = _find_slowest_start_s(view, service) if tasks else None
+    for task, report, ports in _iter_reports(service, tasks):
+        missing = (
+            _list_missing_ports(service, ports)
+            if rules.requires_ports
+            else _list_loopback_ports(ports)
+        )
+        if wrong := [port for port in missing if port.State in _WRONG_ADDRESSES]:
+            due_ns = task.running_ns + report.StartupSeconds * SECOND_NS + _GRACE_NS
+            due_ns = due_ns if is_strict and not _may_be_initializing(task, report) else 0
+            message = _describe(report, wrong[0])
+            proven.append(PortFault(message=message, is_proven=True, due_ns=due_ns))
+        elif needed := [
+            port
+            for port in missing
+            # The node compares an existing service with its old tasks, which may lack the port too.
+            if port.Port in routed
+            or start_s is not None
+            or (is_new and not _may_be_optional(service, report, port))
+        ]:
+            # Beside a task that listens, a standby replica may keep its port closed.
+            due_ns = 0 if start_s is None else task.running_ns + start_s * SECOND_NS + _GRACE_NS
+            message = _describe(report, needed[0])
+            awaited.append(PortFault(message=message, is_proven=False, due_ns=due_ns))
+    # The restart of a ready service's task, as after the loss of a node, must not hold the deploy.
+    return proven if service.id in revision.ready_ids else [*proven, *awaited]
+
+
+def iter_port_faults(
+    view: View | Transaction, service: Service
+) -> Iterator[tuple[Task, PortReport, str]]:
+    """Yield each task that gets traffic and has a fault, with the port and a description."""
+    if not _list_judged_ports(service):
         return
     ignores_requests = READINESS.read(service.spec.Labels) is ReadinessMode.LISTEN
-    has_udp = any(port.Protocol not in ("", "tcp") for port in list_ports(service.spec))
-    tasks = (
-        select_tasks(view, service.id, is_suspect)
-        if is_suspect
-        else view.tasks.by(service=service.id)
-    )
-    for task in tasks:
-        report = task.status.Readiness
-        if report is None or not is_target(task):
-            continue
-        if task.endpoint.Ports != service.endpoint.Ports:
-            continue  # an update replaces it
-        states = [report.get_port(number) for number in ports if report.is_known(number)]
+    has_udp = _has_udp(service)
+    for task, report, states in _iter_reports(service, view.tasks.by(service=service.id)):
         # Many files publish optional ports, such as a debugger's.
         is_in_use = has_udp or any(port.State.is_open for port in states)
         is_optional = is_in_use and not find_former_ports(view, service, task)
@@ -121,36 +157,56 @@ def _list_judged_ports(service: Service) -> list[int]:
     return list_client_ports(spec.Labels, list_ports(spec)) if is_judged else []
 
 
-def list_port_faults(
-    view: View | Transaction, revision: StackRevision, service: Service
-) -> list[PortFault]:
-    """Return the faults of a deploy's own tasks that have a port on loopback, and no open port."""
-    rules, is_asked = read_revision_rules(view, revision), READINESS.is_set(service.spec.Labels)
-    is_strict = rules.requires_answers or is_asked
-    # An existing service may work behind a proxy, and publish only a debugger's port.
-    is_existing = not is_strict and service.spec.Name in revision.baseline.services
-    if is_existing or not (is_asked or rules.fails_unreachable_services):
-        return []
-    faults = []
-    for task, port, fault in iter_port_faults(view, service, _listens_only_on_loopback):
+def _iter_reports(
+    service: Service, tasks: Iterable[Task]
+) -> Iterator[tuple[Task, ReadinessReport, list[PortReport]]]:
+    """Yield each task that gets traffic, with its report and the states of the judged ports."""
+    numbers = _list_judged_ports(service)
+    for task in tasks:
         report = task.status.Readiness
-        if (
-            report is not None
-            and port.State is PortState.LOOPBACK
-            and task.meta.created_ns >= revision.meta.created_ns
-            and task.spec == service.spec.TaskTemplate
-        ):
-            due_ns = task.running_ns + report.StartupSeconds * SECOND_NS + _GRACE_NS
-            due_ns = due_ns if is_strict and not _may_be_initializing(task, report) else 0
-            message = f"it {fault}, or set {READINESS}=off"
-            faults.append(PortFault(message=message, is_proven=True, due_ns=due_ns))
-    return faults
+        # An update replaces a task that has other ports.
+        if report is not None and is_target(task) and task.endpoint.Ports == service.endpoint.Ports:
+            yield task, report, [report.get_port(n) for n in numbers if report.is_known(n)]
 
 
-def _listens_only_on_loopback(task: Task) -> bool:
-    report = task.status.Readiness
-    states = [] if report is None else [port.State for port in report.Ports]
-    return PortState.LOOPBACK in states and not any(state.is_open for state in states)
+def _has_fault(task: Task) -> bool:
+    return task.status.Readiness is not None and task.status.Readiness.has_fault
+
+
+def _has_udp(service: Service) -> bool:
+    return any(port.Protocol not in ("", "tcp") for port in list_ports(service.spec))
+
+
+def _list_missing_ports(service: Service, ports: Sequence[PortReport]) -> list[PortReport]:
+    """Return the ports that keep clients out. They need each routed port, or any published one."""
+    if routed := list_routed_ports(service.spec.Labels):
+        return [port for port in ports if port.Port in routed and port.State <= PortState.SILENT]
+    return [*ports] if all(port.State <= PortState.SOME_ADDRESSES for port in ports) else []
+
+
+def _list_loopback_ports(ports: Sequence[PortReport]) -> list[PortReport]:
+    has_open_port = any(port.State.is_open for port in ports)
+    return [port for port in ports if port.State is PortState.LOOPBACK and not has_open_port]
+
+
+def _find_slowest_start_s(view: View | Transaction, service: Service) -> int | None:
+    """Return how long the reachable tasks of a service's spec took to start; None without any."""
+    tasks = (t for t in view.tasks.by(service=service.id) if t.spec == service.spec.TaskTemplate)
+    reports = _iter_reports(service, tasks)
+    times_s = (
+        r.StartupSeconds for _, r, ports in reports if not _list_missing_ports(service, ports)
+    )
+    return max(times_s, default=None)
+
+
+def _may_be_optional(service: Service, report: ReadinessReport, port: PortReport) -> bool:
+    """Return whether there is a sign that a new service works without a published port."""
+    return port.Port in _DEBUGGER_PORTS or report.HasHealthCheck or _has_udp(service)
+
+
+def _describe(report: ReadinessReport, port: PortReport) -> str:
+    remedy = ", or" if port.State in _WRONG_ADDRESSES else "; if it never will,"
+    return f"it {describe_fault(report, port.Port)}{remedy} set {READINESS}=off"
 
 
 def _may_be_initializing(task: Task, report: ReadinessReport) -> bool:

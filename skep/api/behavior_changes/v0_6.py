@@ -121,3 +121,11 @@ ONE_ROLLBACK_WARNING: Final = _gated(
     "report only `deploy-rolled-back`",
     affects=no_object,
 )
+UNREACHABLE_PORTS: Final = _gated(
+    "a deploy whose new task does not listen on its routed port or on any published port, or only "
+    "on its host name's address, without old tasks that did better",
+    "succeeds, with a warning",
+    "waits for the port until its deadline, and fails; a wrong address fails it after 60 s",
+    affects=no_object,
+    per_stack=True,
+)

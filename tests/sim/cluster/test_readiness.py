@@ -1,6 +1,7 @@
 """A release replaces the old one only once it answers."""
 
 import asyncio
+import re
 from contextlib import asynccontextmanager
 
 import pytest
@@ -15,6 +16,8 @@ from tests.sim.cluster.test_services import create, read_update_state, update
 
 PUBLISHED = 8080
 LOOPBACK = "127.0.0.1:8000"
+HOST_ADDRESS = "10.9.9.9:8000"
+ROUTED = {"skep.http.port": "8000"}
 DATABASE = {
     "Image": "postgres:17",
     "Mounts": [{"Type": "volume", "Source": "site_rows", "Target": "/var/lib/postgresql/data"}],
@@ -405,14 +408,84 @@ async def test_first_deploy_with_a_short_monitor_waits_for_the_report_on_ports(c
     assert not status["Services"][0].get("Unproven")
 
 
-@pytest.mark.slow
-@pytest.mark.xfail(
-    reason="without a baseline, a task counts as ready after 30 s, even if it does not listen",
-    raises=AssertionError,
-    strict=True,
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"OPENS_AFTER": 20},
+        {"OPENS_AFTER": 50, "replicas": 2},
+        {"OPENS_AFTER": 50, "labels": ROUTED},
+        {"LOADS_AFTER": 50, "labels": ROUTED},
+        {"OPENS_AFTER": 50, "ports": [8000, 5678]},
+    ],
 )
 @simulated(managers=1)
-async def test_first_deploy_waits_for_a_slow_start(cluster):
-    await deploy(cluster, labels={"skep.http.port": "8000"}, OPENS_AFTER=50)
+async def test_first_deploy_waits_for_a_slow_start(cluster, options):
+    assert await deploy(cluster, defaults="0.6.0", **options) == ""
 
     assert is_served(cluster)
+    assert not (await cluster.request("GET", "/stacks/site"))["Services"][0]["Unproven"]
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        (
+            {"BIND": HOST_ADDRESS},
+            f"service site_web: it listens on {HOST_ADDRESS} only: .*HOSTNAME=0",
+        ),
+        ({"BIND": ""}, "no progress for 100 s: .* does not listen on port 8000; .*readiness=off"),
+        ({"ports": [80]}, "no progress for 100 s: .* listens on port 8000, but not on port 80"),
+        ({"ports": [22, 8000], "BIND": "0.0.0.0:22", "labels": ROUTED}, "no .* not on port 8000"),
+    ],
+)
+@simulated(managers=1)
+async def test_unreachable_port_fails_a_first_deploy_from_defaults_0_6(cluster, options, reason):
+    assert re.match(reason, await deploy(cluster, defaults="0.6.0", **options))
+
+    assert await deploy(cluster, defaults="0.5.0", **options) == ""
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"ports": [8000, 8443]},
+        {"ports": [8000, 9100], "BIND": "0.0.0.0:8000 10.9.9.9:9100"},
+        {"ports": [5678], "BIND": ""},
+        {"ports": [9100], "container": {"Healthcheck": {"Test": ["CMD", "true"]}}},
+        {"BIND": "", "labels": {"skep.readiness": "off"}},
+    ],
+)
+@simulated(managers=1)
+async def test_first_deploy_does_not_wait_for_an_optional_port(cluster, options):
+    started_s = asyncio.get_running_loop().time()
+
+    assert await deploy(cluster, defaults="0.6.0", **options) == ""
+    assert asyncio.get_running_loop().time() - started_s < 15
+
+
+@pytest.mark.slow
+@simulated(managers=1)
+async def test_existing_service_keeps_its_closed_port_with_new_defaults(cluster):
+    await deploy(cluster, BIND="")
+    await asyncio.sleep(45)
+
+    assert await deploy(cluster, BIND="", defaults="0.6.0", VERSION=2, replicas=2) == ""
+
+
+@pytest.mark.slow
+@simulated(managers=1)
+async def test_standby_replica_holds_a_deploy_only_for_a_while(cluster):
+    await deploy(cluster, defaults="0.6.0", OPENS_AFTER=5)
+    ((machine, first),) = cluster.list_running()
+    deploying = asyncio.create_task(deploy(cluster, defaults="0.6.0", OPENS_AFTER=5, replicas=2))
+    await asyncio.sleep(3)
+    (standby,) = (c for c in machine.engine.containers.values() if c is not first)
+    standby.spec.request.Env.append("BIND=")
+
+    await asyncio.sleep(45)
+
+    assert not deploying.done()
+    assert await deploying == ""
