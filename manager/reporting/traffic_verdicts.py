@@ -55,6 +55,8 @@ class TrafficVerdicts:
         """A new leader has had no time yet to find the problems of earlier traffic again."""
         self.last_request_ns: dict[str, int] = {}
         """By service id, when the leader last heard of a request."""
+        self.last_error_ns: dict[str, int] = {}
+        """By service id, when the leader last heard of a failed request."""
         self.error_bursts: dict[str, TrafficProblem] = {}
         """By service id, requests that hang, or have failed too briefly for an `ERROR_RATE`."""
         self.listeners: list[Callable[[], None]] = []

@@ -30,10 +30,6 @@ HAZARD_FOR_EACH_SECRET = Fault(
     "a plan guesses for each changed secret that a server has the old value, and does not ask it",
     r"false warning: Warning \(credential\): secret .* may still have the old one",
 )
-ROLLBACK_IS_NOT_JUDGED = Fault(
-    "a rollback succeeds once its task is ready, and does not look at the failing requests",
-    r"no write works: `skep rollback` has ended with 0",
-)
 
 PASSWORD_WARNINGS = dict.fromkeys(
     ("new_password", "new_password_in_canary"), (WARNING_IS_UNCHECKED,)

@@ -124,8 +124,10 @@ class AnomalyLoop:
                 service = self._services[service_id] = _JudgedService(judge)
             judge = service.judge
             if total != service.total:
-                judge.add(service.take_increase(total), now_s)
+                judge.add(count := service.take_increase(total), now_s)
                 self._verdicts.last_request_ns[service_id] = now_ns
+                if count.errors:
+                    self._verdicts.last_error_ns[service_id] = now_ns
             is_known = judge.errors.detector.is_known, judge.latency.detector.is_known
             if judge.is_busy or is_known != service.is_known:
                 service.is_known = is_known
@@ -140,6 +142,7 @@ class AnomalyLoop:
         for service_id in [id_ for id_ in self._services if id_ not in services]:
             del self._services[service_id]
             self._verdicts.last_request_ns.pop(service_id, None)
+            self._verdicts.last_error_ns.pop(service_id, None)
             self._verdicts.error_bursts.pop(service_id, None)
             self._verdicts.put(service_id, (), frozenset())
 

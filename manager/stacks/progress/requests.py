@@ -31,6 +31,8 @@ TrafficProblems: TypeAlias = Mapping[str, Sequence[TrafficProblem]]
 
 _DETECTION_NS: Final = 20 * SECOND_NS
 """Enough for the leader to notice that all requests fail, at about one request a second."""
+_REPORT_DELAY_NS: Final = 7 * SECOND_NS
+"""Enough for every gateway's next report, with the default heartbeat."""
 _START_TOLERANCE_NS: Final = 5 * SECOND_NS
 """A problem's start is an estimate, which may precede a deploy whose first task fails at once."""
 
@@ -43,6 +45,8 @@ def assess_requests(view: View, stack: str, verdicts: TrafficVerdicts, now_ns: i
     for service in services:
         errors = _find_present_errors(revision, service, verdicts, now_ns)
         evidence = ReleaseEvidence(now_ns=now_ns, errors=errors, errors_due_ns=due_ns)
+        if revision is not None and _is_ended_rollback(revision):
+            evidence = _after_rollback(evidence, revision.progress_ns, service, verdicts)
         judgment = judge(evidence, RESULT)
         if judgment.ruling is Ruling.FAIL:
             failing.append(FailingService(Name=service.spec.Name, Message=judgment.message))
@@ -113,6 +117,27 @@ def _find_present_errors(
     if revision is not None and is_paused and _was_failing_earlier(revision, service, problem):
         return None
     return RequestErrors(message=problem.message, last_ns=problem.last_ns)
+
+
+def _is_ended_rollback(revision: StackRevision) -> bool:
+    is_restored = revision.state is DeployState.DEPLOYED and revision.restored_number > 0
+    return is_restored or revision.state is DeployState.ROLLED_BACK
+
+
+def _after_rollback(
+    evidence: ReleaseEvidence, end_ns: int, service: Service, verdicts: TrafficVerdicts
+) -> ReleaseEvidence:
+    """Count only the requests after a rollback's end, since the earlier ones may be its cause.
+
+    A service with traffic is undecided until their first report, and longer if that has an error.
+    """
+    errors = evidence.errors and replace(evidence.errors, since_ns=end_ns)
+    heard_ns = max(verdicts.last_request_ns.get(service.id, 0), errors.last_ns if errors else 0)
+    if verdicts.is_warming_up or verdicts.last_error_ns.get(service.id, 0) > end_ns:
+        due_ns = end_ns + _DETECTION_NS
+    else:
+        due_ns = end_ns + _REPORT_DELAY_NS if end_ns - MINUTE_NS < heard_ns <= end_ns else 0
+    return replace(evidence, errors=errors, errors_due_ns=due_ns)
 
 
 def _find_due_after_jobs_ns(

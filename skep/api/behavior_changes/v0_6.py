@@ -129,3 +129,18 @@ UNREACHABLE_PORTS: Final = _gated(
     affects=no_object,
     per_stack=True,
 )
+JUDGED_ROLLBACKS: Final = _gated(
+    "a stack's rollback or the wait for one, if a service's requests keep failing after it",
+    "exits with 0",
+    "exits with 1, unless it has `--detach`; the rollback stays",
+    affects=no_object,
+    per_stack=True,
+)
+FAILURE_RATIOS: Final = BehaviorChange(
+    "a stack's deploy, while no more replicas keep failing than `max_failure_ratio` tolerates",
+    "is rolled back",
+    "goes on",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)

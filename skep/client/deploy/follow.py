@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from skep.api.behavior_changes.v0_4 import DEPLOY_LOG
 from skep.api.behavior_changes.v0_5 import FAILING_REQUESTS
+from skep.api.behavior_changes.v0_6 import JUDGED_ROLLBACKS
 from skep.api.errors import NotFound, SkepError
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.releases import build_release
@@ -43,8 +44,10 @@ WAIT_HELP = (
 )
 _RECOVERY_TIMEOUT_S = 30.0
 _SKIPPED_STATES = (DeployState.ROLLED_BACK, DeployState.SUPERSEDED)
+_IDLE_STATES = (DeployState.PAUSED, DeployState.DEPLOYED, DeployState.ROLLED_BACK)
 _PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
 _AUTH_HINT = "For a private registry, run `docker login`, and deploy with --with-registry-auth."
+_ROLLBACK_NOTE = "The rollback stays in place. Deploy a working release, or choose one with --to."
 _UNWATCHED_NOTE = (
     f"It has no watch period: that needs the label {AUTO_ROLLBACK}, and an earlier release."
 )
@@ -159,7 +162,7 @@ class _DeployWatch:
         summary, hints = [*map(format_hints, summary)], [*map(format_hints, hints)]
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is ExitCode.OK and (outage := self._find_outage(status, revision)):
-            if not hints and outage.result and revision.Number > 1:
+            if not hints and outage.result and revision.Number > 1 and not _is_rollback(revision):
                 hints = [format_hints(f"`skep stack rollback {self._stack}` undoes this deploy.")]
             self.result = [*summary, *outage.result, *hints]
             hints = [outage.hint]
@@ -174,14 +177,15 @@ class _DeployWatch:
             hints = summary
         elif revision.phase and revision.State is not DeployState.PAUSED:
             headlines = [f"Phase: {revision.phase}"]
-        is_idle = exit_code is None and revision.State in (DeployState.PAUSED, DeployState.DEPLOYED)
+        is_idle = exit_code is None and revision.State in _IDLE_STATES
         self._show(progress, status, revision.State, headlines, hints if is_idle else [])
         return exit_code
 
     def _find_outage(self, status: StackStatus, revision: StackHistoryEntry) -> _Outage | None:
-        # A rollback that has worked must not fail, since its retry would go further back.
-        if revision.restored_number:
-            return None
+        # A service that was down anyway must not fail a rollback, whose retry goes further back.
+        if _is_rollback(revision):
+            is_judged = status.Defaults.includes(JUDGED_ROLLBACKS)
+            return self._check_requests("the rollback", [_ROLLBACK_NOTE]) if is_judged else None
         if down := ", ".join(service.Name for service in status.Services if service.IsDown):
             outage = f"No task of {down} is healthy: `skep status` shows the cause."
             return _Outage(
@@ -190,9 +194,17 @@ class _DeployWatch:
             )
         is_serving = revision.State in (DeployState.DEPLOYED, DeployState.PAUSED)
         if is_serving and status.Defaults.includes(FAILING_REQUESTS):
-            errors = self._api.get(api_path("stacks", self._stack, "errors"), StackErrors)
-            return _describe_errors(errors)
+            return self._check_requests("the jobs", [])
         return None
+
+    def _check_requests(self, cause: str, notes: Sequence[str]) -> _Outage | None:
+        errors = self._api.get(api_path("stacks", self._stack, "errors"), StackErrors)
+        if names := ", ".join(service.Name for service in errors.Services):
+            figures = [f"{service.Name}: {service.Message}" for service in errors.Services]
+            failure = f"Requests to {names} are failing: `skep status` shows the cause."
+            hint = f"Waiting for requests to {names} to succeed."
+            return _Outage([*figures, failure, *notes], hint)
+        return _Outage([], f"Checking the requests after {cause}.") if errors.IsUndecided else None
 
     def _complete_result(
         self, status: StackStatus, revision: StackHistoryEntry, exit_code: ExitCode
@@ -266,14 +278,9 @@ class _DeployWatch:
         return ExitCode.OK if state is DeployState.PAUSED and self._until_paused else None
 
 
-def _describe_errors(errors: StackErrors) -> _Outage | None:
-    if names := ", ".join(service.Name for service in errors.Services):
-        figures = [f"{service.Name}: {service.Message}" for service in errors.Services]
-        return _Outage(
-            [*figures, f"Requests to {names} are failing: `skep status` shows the cause."],
-            f"Waiting for requests to {names} to succeed.",
-        )
-    return _Outage([], "Checking the requests after the jobs.") if errors.IsUndecided else None
+def _is_rollback(revision: StackHistoryEntry) -> bool:
+    is_undone = revision.State is DeployState.ROLLED_BACK
+    return is_undone or revision.restored_number > 0
 
 
 def _format_progress(service: StackServiceStatus) -> str:

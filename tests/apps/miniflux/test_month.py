@@ -2,7 +2,6 @@
 
 from tests.apps.application import ADMIN_PASSWORD, Application
 from tests.apps.faults import (
-    ROLLBACK_IS_NOT_JUDGED,
     URL_IS_NOT_ROTATED,
     WARNING_IS_UNCHECKED,
 )
@@ -22,7 +21,6 @@ class Miniflux(Application):
     wrong_secret = ("database_url", "postgres://miniflux:mistyped@db/miniflux?sslmode=disable")
     reads_newer_schema = False
     faults = {
-        "rollback": (ROLLBACK_IS_NOT_JUDGED,),
         "new_password": (URL_IS_NOT_ROTATED, WARNING_IS_UNCHECKED),
         "new_password_in_canary": (URL_IS_NOT_ROTATED, WARNING_IS_UNCHECKED),
     }

@@ -96,6 +96,15 @@ async def test_problem_notes_errors_without_a_5xx_status(leader, statuses, has_e
     assert problem.has_errors_below_500 is has_errors_below_500
 
 
+async def test_time_of_the_last_error_is_kept_although_it_is_no_problem(leader):
+    await leader.serve(5, t1=count(25, 1))
+    failed_ns = leader.clock.now_ns()
+
+    await leader.serve(10)
+
+    assert leader.verdicts.last_error_ns == {"web": failed_ns}
+
+
 async def test_errors_that_are_reported_after_their_requests_count(leader):
     idle = {task.id: RequestCount() for task in TASKS}
     for _ in range(10):
