@@ -21,6 +21,7 @@ from manager.stacks.status import (
     list_stacks,
     report_stack,
 )
+from manager.stacks.task_output import add_health_output
 from manager.tasks.index_cache import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.compatibility import limit_level_for_client
@@ -70,7 +71,10 @@ async def get_stack(
 ) -> JsonResponse:
     """Show a stack's services, and the progress or result of its deploy."""
     number = query.integer("revision", 0)
-    return JsonResponse(_limit_defaults(request, await report_stack(env, name, number, indexes)))
+    status = await report_stack(env, name, number, indexes)
+    open_stream = request.app.state.open_stream
+    status = await add_health_output(status, env.store.view(), env.store.now_ns(), open_stream)
+    return JsonResponse(_limit_defaults(request, status))
 
 
 @router.get("/stacks/{name}/revisions", openapi_extra=describe(list[StackHistoryEntry]))

@@ -1,4 +1,4 @@
-"""Read the last output of tasks from their nodes, for a failed deploy or a finding."""
+"""Read the last output of tasks from their nodes, for a deploy or a finding."""
 
 from __future__ import annotations
 
@@ -9,10 +9,16 @@ from http import HTTPStatus
 from typing import Final
 
 import msgspec
+from msgspec import UNSET
+from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import get_container_id
 from manager.logs.kept import read_last_lines
-from manager.stacks.progress.failed_tasks import TaskOutput, describe_failed_task
+from manager.stacks.progress.failed_tasks import (
+    TaskOutput,
+    describe_failed_task,
+    select_starting_tasks,
+)
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_release import has_engine_0_4
@@ -24,7 +30,7 @@ from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.api.frames import HEADER, Stream
 from skep.api.types.containers import Health
-from skep.api.types.stacks import FailedTask
+from skep.api.types.stacks import FailedTask, ServiceState, StackStatus
 from skep.process.clock import Clock
 from skep.process.stack_traces import SEARCHED_LINES
 from skep.process.tasks import wait_first
@@ -32,6 +38,7 @@ from skep.process.tasks import wait_first
 TIMEOUT_S: Final = 5.0
 """How long a rollback waits for the nodes, which are queried concurrently."""
 
+_HEALTH_TIMEOUT_S: Final = 1.0
 _MAX_RESPONSE_BYTES: Final = 4 << 20
 
 
@@ -51,6 +58,35 @@ async def read_failed_tasks(
         *(read_output(open_stream, clock, view, task, SEARCHED_LINES, TIMEOUT_S) for task in tasks)
     )
     return [describe_failed_task(view, *pair) for pair in zip(tasks, outputs, strict=True)]
+
+
+async def add_health_output(
+    status: StackStatus, view: View, now_ns: int, open_stream: OpenStream
+) -> StackStatus:
+    """Add the last failed health check to each service for whose start a deploy waits.
+
+    The output is read from the nodes for each request, so that no probe is written to Raft.
+    """
+    names = [service.Name for service in status.Services if service.State is ServiceState.STARTING]
+    tasks = select_starting_tasks(view, names, now_ns)
+    lines = await asyncio.gather(*(_read_health_line(open_stream, view, t) for t in tasks.values()))
+    by_name = dict(zip(tasks, lines, strict=True))
+    services = [replace(s, HealthOutput=by_name.get(s.Name) or UNSET) for s in status.Services]
+    return replace(status, Services=services)
+
+
+async def _read_health_line(open_stream: OpenStream, view: View, task: Task) -> str:
+    try:
+        async with asyncio.timeout(_HEALTH_TIMEOUT_S):
+            health = _parse_health(await _get(open_stream, task, "json"))
+    except (SkepError, StreamBroken, ConnectionError, TimeoutError, msgspec.DecodeError):
+        return ""  # the status must not fail for a detail
+    if not health:
+        return ""
+    # Masking needs all of the task's secrets, also those that the user may not list.
+    output = TaskOutput(health=health)
+    record = await asyncio.to_thread(describe_failed_task, view.unfiltered, task, output)
+    return record.HealthOutput.rpartition("\n")[2] or f"({record.Note})"
 
 
 async def read_output(

@@ -19,6 +19,7 @@ from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.process.clock import SystemClock
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
+from tests.fakes.tunnels import FakeTunnels
 
 _JSON = ((b"content-type", b"application/json"),)
 # FastAPI analyzes an application's routes in its first request, which takes longer than most tests.
@@ -50,6 +51,7 @@ def create_test_app(
     Shared routes ignore the application's `dependency_overrides`.
     """
     app = create_manager_app(env, access, list_middleware(env.store, leadership, leader))
+    app.state.open_stream = FakeTunnels().open
     if shares_routes:
         if not _SHARED_ROUTES:
             _SHARED_ROUTES.extend(app.routes)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import islice
 from typing import Final
 
 from msgspec import Struct
@@ -30,12 +31,14 @@ from skep.api.reasons.tasks import TaskReason
 from skep.api.types.stacks import DeployState, FailedTask, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
+from skep.process.times import SECOND_NS
 
 MAX_TASKS: Final = 5
 """Maximum number of tasks recorded for a failed deploy, and again for a failed rollback."""
 
 _MAX_TASKS_PER_SERVICE: Final = 2
 _MAX_ERRORS: Final = 3
+_SLOW_START_NS: Final = 3 * SECOND_NS
 _FAILING_SERVICE_STATES: Final = (ServiceState.FAILED, ServiceState.CRASHING)
 _FAILED_DEPLOY_STATES: Final = (DeployState.ROLLING_BACK, DeployState.ROLLBACK_FAILED)
 
@@ -128,6 +131,22 @@ def select_watched_tasks(
     erring = (view.tasks.get(problem.task_id) for problem in problems.get(service_id, ()))
     tasks = [*(task for task in erring if task and get_container_id(task)), *crashed]
     return [*{task.id: task for task in tasks}.values()][:_MAX_TASKS_PER_SERVICE]
+
+
+def select_starting_tasks(view: View, names: Iterable[str], now_ns: int) -> dict[str, Task]:
+    """Return, by service name, the task that has been starting for longest, if that is slow."""
+    slowest = {}
+    for service in filter(None, (view.services.find(name=name) for name in names)):
+        tasks = select_tasks(view, service.id, _is_starting)
+        task = min(tasks, key=lambda task: task.meta.updated_ns, default=None)
+        if task is not None and now_ns >= task.meta.updated_ns + _SLOW_START_NS:
+            slowest[service.spec.Name] = task
+    return dict(islice(slowest.items(), MAX_TASKS))
+
+
+def _is_starting(task: Task) -> bool:
+    is_wanted = task.desired_state <= TaskState.COMPLETE
+    return is_wanted and task.status.State is TaskState.STARTING and bool(get_container_id(task))
 
 
 def _is_in_scope(view: View, task: Task, service: Service) -> bool:

@@ -53,6 +53,7 @@ DRIVER_OPTIONS: Final = FieldVisibility(
     Visibility.REVEAL, lambda value, driver: redaction.hide_volume_options(value, driver.Name or "")
 )
 OMITTED: Final = FieldVisibility(Visibility.REVEAL, lambda _value, _: UNSET)
+OMITTED_LOGS: Final = FieldVisibility(Visibility.LOGS, lambda _value, _: UNSET)
 CHANGED_VALUE: Final = FieldVisibility(Visibility.REVEAL, redaction.hide_changed_value)
 PROCESSES: Final = FieldVisibility(
     Visibility.REVEAL, lambda rows, table: redaction.hide_command_lines(rows, table.Titles)

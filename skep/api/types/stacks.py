@@ -447,6 +447,8 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     IsDown marks a service without a healthy task once the deploy has succeeded or paused.
     It is omitted when listing stacks, and below the defaults 0.5.0.
     Rollout is set while the deploy waits for the service's rollout.
+    HealthOutput is the last line of a failed health check for which a deploy waits, with secrets
+    masked. It is omitted when listing stacks.
     """
 
     Name: str
@@ -458,6 +460,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     Unproven: str = ""
     IsDown: bool | UnsetType = UNSET
     Rollout: RolloutProgress | UnsetType = UNSET
+    HealthOutput: str | UnsetType = UNSET
 
 
 class FailingService(Struct, frozen=True, kw_only=True):
@@ -470,7 +473,8 @@ class FailingService(Struct, frozen=True, kw_only=True):
 class StackErrors(Struct, frozen=True, kw_only=True):
     """The services of a stack whose requests are failing.
 
-    IsUndecided:  a job of the last deploy has only just ended, so errors may not show yet.
+    IsUndecided:  a rollback, or a job of the last deploy, has only just ended, so errors may not
+    show yet.
     """
 
     Services: list[FailingService]

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from skep.api.types.rollouts import RolloutProgress, RolloutWait
 from skep.api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
+from skep.process.printable import sanitize_line
 
 READY, ROLLED_BACK, REMOVED = "ready", "rolled back", "removed"
 DONE_STATES = (READY, ROLLED_BACK, REMOVED)
@@ -88,7 +89,7 @@ class DeployTracker:
             name=service.Name,
             tasks=_count_tasks(service),
             state=ROLLED_BACK if text == READY and self._is_rolling_back else text,
-            detail="" if text in (READY, *FAILURE_STATES) else detail,
+            detail="" if text in (READY, *FAILURE_STATES) else with_probe(detail, service),
             rollout=rollout,
         )
 
@@ -129,6 +130,13 @@ def _describe_rollout(service: str, rollout: RolloutProgress) -> str:
         verb = "complete" if rollout.Step == rollout.StepCount else "promote"
         remedy = f": `skep rollout {verb} {service}` goes on without them"
     return f"{_name_step(rollout)} {rollout.Message}{remedy}"
+
+
+def with_probe(message: str, service: StackServiceStatus) -> str:
+    """Add the output of the health check for which a service waits to a message."""
+    if not service.HealthOutput:
+        return message
+    return f"{message}; its health check fails: {sanitize_line(service.HealthOutput)}"
 
 
 def _count_tasks(service: StackServiceStatus | None) -> str:

@@ -31,6 +31,7 @@ from skep.api.types.stacks import (
     WatchStatus,
 )
 from skep.client.core.compose_fields import translate_fields
+from skep.client.core.deploy_progress import with_probe
 from skep.client.output.terminal import Color, colored
 from skep.client.times import format_time
 
@@ -159,7 +160,8 @@ def format_service_state(service: StackServiceStatus) -> str:
     """Return the state of a service in a deploy, with its reason; "" if it is not affected."""
     state = (service.State or "").replace("_", " ")
     needs_state = service.State in (ServiceState.FAILED, ServiceState.HALTED)
-    return f"{state}: {service.Message}" if needs_state else service.Message or state
+    message = with_probe(service.Message, service)
+    return f"{state}: {message}" if needs_state else message or state
 
 
 def _describe_tasks(tasks: TaskForecast) -> Iterator[str]:

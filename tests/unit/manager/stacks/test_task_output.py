@@ -9,13 +9,13 @@ from msgspec.structs import replace
 from manager.rollouts.core.machine import RolloutCommand
 from manager.stacks.progress.failed_tasks import MAX_TASKS, TaskOutput, describe_failed_task
 from manager.stacks.status import inspect_stack, list_stacks
-from manager.stacks.task_output import TIMEOUT_S
+from manager.stacks.task_output import TIMEOUT_S, add_health_output
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.secret import Secret
 from skep.api.access.redactor import hide_values
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, FailedTask
+from skep.api.types.stacks import DeployState, FailedTask, StackStatus
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.core.world import job
@@ -167,3 +167,28 @@ def test_failed_smoke_test_comes_before_the_task_that_it_has_tested(shop: Shop) 
     shop.deploy(stack(service("web", "v2", labels=labels), smoke))
 
     assert [task.Name.partition(".")[0] for task in list_failed(shop)] == ["shop_smoke", "shop_web"]
+
+
+def read_starting_status(shop: Shop, labels=None) -> StackStatus:
+    shop.deploy(stack(service("web", labels=labels)))
+    shop.leader.tunnels.failed_check = "curl: not found"
+    for agent in shop.agents.values():
+        agent.start_times_s["v2"] = 60
+    shop.start(stack(service("web", "v2", labels=labels)))
+    shop.wait(10)
+    status, now_ns = inspect_stack(shop.env, "shop"), shop.clock.now_ns()
+    return shop.call(add_health_output(status, shop.view, now_ns, shop.leader.tunnels.open))
+
+
+@pytest.mark.parametrize("labels", [{}, CANARY])
+def test_starting_service_has_its_last_health_check_for_readers_of_logs(shop: Shop, labels):
+    status = read_starting_status(shop, labels)
+
+    assert status.Services[0].HealthOutput == "curl: not found"
+    assert b"curl" not in msgspec.json.encode(hide_values(status))
+
+
+def test_status_does_not_wait_for_a_silent_node(shop: Shop) -> None:
+    shop.leader.tunnels.is_silent = True
+
+    assert read_starting_status(shop).Services[0].HealthOutput is msgspec.UNSET

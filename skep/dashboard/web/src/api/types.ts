@@ -1022,6 +1022,7 @@ export interface StackServiceStatus {
   Unproven: string;
   IsDown?: boolean;
   Rollout?: RolloutProgress;
+  HealthOutput?: string;
 }
 
 export interface StackStatus {

@@ -28,6 +28,7 @@ class ManagerRoutes(dict[str, object]):
         tracker = ImageTracker(shop.env.store, SystemClock(), None)  # no node reports to it
         env = replace(shop.env, image_tracker=lambda: tracker)
         self._daemon, self._shop, self._app = daemon, shop, create_test_app(env)
+        self._app.state.open_stream = shop.leader.tunnels.open
 
     def get(self, path: str) -> object | Callable[[BaseHTTPRequestHandler], None]:
         return super().get(path, self._respond)

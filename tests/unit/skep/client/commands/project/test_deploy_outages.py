@@ -139,6 +139,59 @@ def test_rollback_only_warns_since_a_retry_would_go_further_back(project, shop):
     assert "runs the release of revision 1" in output
 
 
+def serve_requests(shop, monkeypatch, *, fails):
+    """Report requests every five seconds. The leader notices errors only after ten."""
+    verdicts, web_id, failing_s = shop.leader.verdicts, shop.get("web").id, 0
+    verdicts.last_request_ns[web_id] = shop.clock.now_ns()
+
+    def serve(_seconds):
+        nonlocal failing_s
+        failing_s = failing_s + 1 if fails() else 0
+        report_errors(shop, 1) if failing_s > 10 else shop.wait(1)
+        if int(shop.clock.time()) % 5 == 0:
+            verdicts.last_request_ns[web_id] = shop.clock.now_ns()
+            if failing_s:
+                verdicts.last_error_ns[web_id] = shop.clock.now_ns()
+
+    monkeypatch.setattr(waiting.time, "sleep", serve)
+
+
+@pytest.mark.parametrize(("defaults", "exit_code"), [("0.6.0", 1), ("0.5.0", 0)])
+@pytest.mark.parametrize(("labels", "state"), [({}, "deployed"), (CANARY, "rolled_back")])
+def test_rollback_fails_but_stays_if_requests_fail_after_it(
+    project, shop, monkeypatch, defaults, exit_code, labels, state
+):
+    for image in ("v1", "v2"):
+        deploy(project, image, f"--defaults {defaults} --until-paused", labels=labels)
+    serve_requests(shop, monkeypatch, fails=lambda: shop.revision.State.is_final)
+
+    output = project.skep("rollback", exit_code)
+
+    assert ("Requests to shop_web are failing" in output) == bool(exit_code)
+    assert "undoes this deploy" not in output
+    assert (shop.revision.State, shop.images["web"]) == (state, ["v1:latest"])
+
+
+def test_errors_from_before_a_rollback_neither_fail_nor_hold_it(project, shop, monkeypatch):
+    for image in ("v1", "v2"):
+        deploy(project, image, "--defaults 0.6.0")
+    report_errors(shop, 30)
+    serve_requests(shop, monkeypatch, fails=lambda: False)
+
+    assert "Waiting for requests" not in project.skep("rollback")
+
+
+def test_slow_deploy_shows_the_last_health_check_without_secrets(project, shop):
+    project.deploy("v1")
+    shop.leader.tunnels.failed_check = "trying\ncurl: password first was refused"
+    for agent in shop.agents.values():
+        agent.start_times_s["v2:latest"] = 60
+
+    output = project.deploy("v2")
+
+    assert "its health check fails: curl: password *** was refused" in output
+
+
 def test_next_deploy_does_not_hide_the_outage(project, shop, monkeypatch):
     deploy(project, "v1")
     break_worker(shop)
