@@ -153,6 +153,7 @@ nav:
           - reference/promotion.md
           - reference/services.md
           - reference/readiness.md
+          - reference/verdicts.md
           - reference/tasks.md
           - reference/rollouts.md
           - reference/autoscaling.md

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from reference import changes, commands, labels, man_page, metrics, operations, options
+from reference import changes, commands, labels, man_page, metrics, operations, options, policies
 
 ROOT = Path(__file__).parents[2]
 _MAN_PAGE = "packaging/skep.1"
+_VERDICTS = "docs/reference/verdicts.md"
 _UPGRADE_NOTES = "docs/reference/upgrade-notes.md"
 
 
@@ -27,6 +28,7 @@ FILES: Mapping[str, Callable[[], str]] = {
     _UPGRADE_NOTES: lambda: changes.update_page(
         (ROOT / _UPGRADE_NOTES).read_text(encoding="utf-8")
     ),
+    _VERDICTS: lambda: policies.update_page((ROOT / _VERDICTS).read_text(encoding="utf-8")),
     _MAN_PAGE: lambda: man_page.update_page((ROOT / _MAN_PAGE).read_text(encoding="utf-8")),
 }
 """Maps each file's path to the function that returns its text."""
